@@ -20,7 +20,7 @@ from programs import MeasureError, note
 from report import RESULTS, Report
 
 FIGURES = (
-    "requests instructions memory growth expiry storage durability client moves events protection experiments"
+    "requests instructions memory growth expiry storage durability client moves events faults protection experiments"
 ).split()
 """The modules of figures/: each is a command, and has PARTS by name."""
 

@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+from machines import Machines
 from processes import Process, cores_for, flags, free_port
 from programs import ROOT, MeasureError, call, shardkv
 from servers import Server
@@ -27,10 +28,19 @@ def stored_owners(name: str) -> Owners:
 
 
 class Cluster:
-    """Nodes n1, n2, … on free ports of 127.0.0.1. All serve when the `with` begins."""
+    """Nodes n1, n2, … on free ports of 127.0.0.1, or of machines. All serve when the `with` begins."""
 
-    def __init__(self, size: int, owners: Owners, threads: int = 0, program: Command = (), **options: object) -> None:
+    def __init__(
+        self,
+        size: int,
+        owners: Owners,
+        threads: int = 0,
+        program: Command = (),
+        machines: Machines | None = None,
+        **options: object,
+    ) -> None:
         """With `threads`, servers have cores of their own. `program` runs `shardkv`; the options are the servers'."""
+        self._machines = machines
         self.owners, self.ports = owners, {f"n{number + 1}": free_port() for number in range(size)}
         self._cores, self._load_cores = cores_for(threads) if threads else ([], [])
         self._command = [*(program or [shardkv()]), "server", *flags({"threads": threads or 1, **options})]
@@ -38,6 +48,9 @@ class Cluster:
     def __enter__(self) -> Cluster:
         with ExitStack() as stack:
             self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shardkv-measure.")))
+            self.hosts = {node: self._machines.add(node) for node in self.ports} if self._machines else {}
+            if self._machines:
+                self._command += ["--insecure", "--registry", self._machines.registry(self.folder)]
             self.map = self.write_map("servers", self.ports)
             self.nodes: dict[str, Server] = {}
             self._stack = stack
@@ -60,7 +73,8 @@ class Cluster:
         self._stack.close()
 
     def start(self, node: str) -> None:
-        process = Process(*self._command, "--shardmap", self.map, "--node", node, cores=self._cores)
+        place = self._machines.on(node) if self._machines else []
+        process = Process(*place, *self._command, "--shardmap", self.map, "--node", node, cores=self._cores)
         self.nodes[node] = Server(self._stack.enter_context(process), "kv", self.ports[node], self._load_cores)
 
     def stop(self, node: str) -> None:
@@ -72,7 +86,7 @@ class Cluster:
 
     def write_map(self, name: str, ports: dict[str, int]) -> Path:
         """Replaces a map's file at once, as an operator does."""
-        nodes = {node: {"address": "127.0.0.1", "port": port} for node, port in ports.items()}
+        nodes = {node: {"address": self.hosts.get(node, "127.0.0.1"), "port": port} for node, port in ports.items()}
         new = self.folder / f"{name}.new"
         new.write_text(json.dumps({"numShards": len(self.owners), "nodes": nodes, "shards": self.owners}))
         return new.replace(self.folder / f"{name}.json")

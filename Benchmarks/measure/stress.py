@@ -81,6 +81,11 @@ class Stress:
         points = [(int(row["unix_ms"]) / 1000 - self.began, int(row[field]) / 1000) for row in rows]
         return [(second, latency) for second, latency in points if begin <= second < end]
 
+    def longest_silence(self, kind: str) -> float:
+        """The longest time in seconds in which no call of a kind succeeded, to a tenth of a second."""
+        times = [int(row["unix_ms"]) for row in self.latencies if row["operation"] == kind and row["succeeded"] != "0"]
+        return max((later - earlier - 100 for earlier, later in zip(times, times[1:])), default=0) / 1000
+
     def draw(self, report: Report, name: str, title: str) -> None:
         fields = {"p99": "p99_us", "p50": "p50_us"}
         series = {
