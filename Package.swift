@@ -93,7 +93,9 @@ let package = Package(
         .target(
             name: "KVGRPC",
             dependencies: [
-                "CLinux", "CNghttp2", "KVCore", "KVWire", "KVSharding", "KVClient", "KVTransport", "ShardKV",
+                "CLinux", "CNghttp2", "KVCore", "KVWire", "KVSecurity", "KVSharding", "KVClient", "KVTransport",
+                "ShardKV",
+                .product(name: "Logging", package: "swift-log"),
             ],
             resources: [.embedInCode("Resources/kv.protoset")],
             swiftSettings: settings
@@ -275,7 +277,10 @@ let package = Package(
         ),
         .testTarget(
             name: "KVGRPCTests",
-            dependencies: ["CNghttp2", "KVCore", "KVGRPC", "KVSharding", "KVTransport", "KVWire"],
+            dependencies: [
+                "CNghttp2", "KVCore", "KVGRPC", "KVSecurity", "KVSharding", "KVTransport", "KVWire", "TestCertificates",
+                .product(name: "Logging", package: "swift-log"),
+            ],
             swiftSettings: settings
         ),
         .testTarget(

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Seeded histories of whole simulated clusters under faults, and a check of them.
 #
-#   scripts/simulate.sh [--histories N] [--seed S] [--jobs J] [--result PAGE] [--verbose]
+#   scripts/simulate.sh [--histories N] [--seed S] [--jobs J] [--disks] [--result PAGE] [--verbose]
 #   scripts/simulate.sh --each-rule [--histories N]
 #   scripts/simulate.sh --unsafe-off RULE …
 #
@@ -9,8 +9,9 @@
 # clock: messages are delayed, lost and repeated, links cut, processes stopped, crashed and restarted, maps changed
 # (docs/testing.md). The seed decides all of it: the same one gives the same history, to the last message.
 #
-# --jobs J histories run at a time, --verbose tells everything that happens, --unsafe-off RULE makes the servers break a
-# rule. --each-rule leaves out one rule after the other and exits with 1 if the check does not notice it in N histories.
+# --jobs J histories run at a time, --disks gives disks and power cuts to all of them, --verbose tells everything that
+# happens, --unsafe-off RULE makes the servers break a rule. --each-rule leaves out one rule after the other and exits
+# with 1 if the check does not notice it in N histories.
 #
 # The last line has the seeds and the counts of operations, faults and violations. A history with a violation prints its
 # seed, and the exit code is 1. --result adds a line to a page of docs/results.

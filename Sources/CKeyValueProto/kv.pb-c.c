@@ -1794,7 +1794,7 @@ const ProtobufCMessageDescriptor kv__get_response__descriptor =
   (ProtobufCMessageInit) kv__get_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[12] =
+static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[13] =
 {
   {
     "key",
@@ -1940,6 +1940,18 @@ static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[12] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "in_doubt_ms",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__SetRequest, in_doubt_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__set_request__field_indices_by_name[] = {
   11,   /* field[11] = durable */
@@ -1947,6 +1959,7 @@ static const unsigned kv__set_request__field_indices_by_name[] = {
   7,   /* field[7] = if_absent */
   8,   /* field[8] = if_version_time */
   9,   /* field[9] = if_version_writer */
+  12,   /* field[12] = in_doubt_ms */
   0,   /* field[0] = key */
   2,   /* field[2] = ttl_ms */
   1,   /* field[1] = value */
@@ -1959,7 +1972,7 @@ static const ProtobufCIntRange kv__set_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 9, 7 },
-  { 0, 12 }
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor kv__set_request__descriptor =
 {
@@ -1969,7 +1982,7 @@ const ProtobufCMessageDescriptor kv__set_request__descriptor =
   "Kv__SetRequest",
   "kv",
   sizeof(Kv__SetRequest),
-  12,
+  13,
   kv__set_request__field_descriptors,
   kv__set_request__field_indices_by_name,
   2,  kv__set_request__number_ranges,
@@ -2066,7 +2079,7 @@ const ProtobufCMessageDescriptor kv__set_response__descriptor =
   (ProtobufCMessageInit) kv__set_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[8] =
 {
   {
     "key",
@@ -2152,11 +2165,24 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[7] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "in_doubt_ms",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DeleteRequest, in_doubt_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__delete_request__field_indices_by_name[] = {
   6,   /* field[6] = durable */
   4,   /* field[4] = if_version_time */
   5,   /* field[5] = if_version_writer */
+  7,   /* field[7] = in_doubt_ms */
   0,   /* field[0] = key */
   2,   /* field[2] = version_time */
   3,   /* field[3] = version_writer */
@@ -2168,7 +2194,7 @@ static const ProtobufCIntRange kv__delete_request__number_ranges[4 + 1] =
   { 4, 1 },
   { 10, 4 },
   { 13, 6 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor kv__delete_request__descriptor =
 {
@@ -2178,7 +2204,7 @@ const ProtobufCMessageDescriptor kv__delete_request__descriptor =
   "Kv__DeleteRequest",
   "kv",
   sizeof(Kv__DeleteRequest),
-  7,
+  8,
   kv__delete_request__field_descriptors,
   kv__delete_request__field_indices_by_name,
   4,  kv__delete_request__number_ranges,
@@ -2511,7 +2537,7 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[14] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[15] =
 {
   {
     "node",
@@ -2681,6 +2707,18 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "notices",
+    16,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__GetStatusResponse, n_notices),
+    offsetof(Kv__GetStatusResponse, notices),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
   10,   /* field[10] = cluster */
@@ -2691,6 +2729,7 @@ static const unsigned kv__get_status_response__field_indices_by_name[] = {
   5,   /* field[5] = memory_bytes */
   6,   /* field[6] = memory_limit_bytes */
   0,   /* field[0] = node */
+  14,   /* field[14] = notices */
   3,   /* field[3] = num_shards */
   12,   /* field[12] = problems */
   11,   /* field[11] = registry */
@@ -2702,7 +2741,7 @@ static const ProtobufCIntRange kv__get_status_response__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 12, 10 },
-  { 0, 14 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -2712,7 +2751,7 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  14,
+  15,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
   2,  kv__get_status_response__number_ranges,

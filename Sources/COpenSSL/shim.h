@@ -24,3 +24,21 @@ static inline int openssl_set_server_name(SSL *connection, const char *name) {
 static inline void openssl_forbid_renegotiation(SSL_CTX *context) {
     SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_CIPHER_SERVER_PREFERENCE);
 }
+
+// Protocols inside of TLS (ALPN): HTTP/2 on connections that are marked for it, and none on the others.
+
+static int openssl_choose_protocol(
+    SSL *connection, const unsigned char **chosen, unsigned char *chosen_count, const unsigned char *offered,
+    unsigned int offered_count, void *unused) {
+    static const unsigned char http2[] = {2, 'h', '2'};
+    if (!SSL_get_app_data(connection)) return SSL_TLSEXT_ERR_NOACK;
+    int result = SSL_select_next_proto(
+        (unsigned char **)chosen, chosen_count, http2, sizeof http2, offered, offered_count);
+    return result == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
+}
+
+static inline void openssl_choose_protocols(SSL_CTX *context) {
+    SSL_CTX_set_alpn_select_cb(context, openssl_choose_protocol, NULL);
+}
+
+static inline void openssl_mark_http2(SSL *connection) { SSL_set_app_data(connection, connection); }

@@ -9,6 +9,8 @@ package protocol MutationRequest: RequestMessage where Response == MutationRespo
     /// The same in every retry, so that the server recognises them.
     var version: Version { get set }
     var condition: WriteCondition { get }
+    /// How long ago the call began, if an earlier attempt may have been executed; else 0.
+    var inDoubtMilliseconds: UInt32 { get set }
     /// 0 = never expires.
     var ttlMilliseconds: Int64 { get }
     /// Fills in when the value expires.

@@ -68,7 +68,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         let isWaiting = candidates.contains(where: \.isUnderWay)
         if isWaiting, context.now < moreAt { return .wait(until: moreAt) }
         guard let index = due(at: context.now) else {
-            if let soonest = candidates.filter({ !$0.isUnderWay }).compactMap(\.askAt).min(), soonest < deadline {
+            if let soonest = candidates.filter({ !$0.isUnderWay }).compactMap({ $0.askAt }).min(), soonest < deadline {
                 return .wait(until: soonest)
             }
             if isWaiting { return .wait(until: nil) }
@@ -112,7 +112,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     }
 
     package func failure(_ error: RPCError) -> CallFailure {
-        let silent = candidates.filter(\.isUnderWay).map { CallFailure.Replica(node: $0.node, error: error) }
+        let silent = candidates.filter { $0.isUnderWay }.map { CallFailure.Replica(node: $0.node, error: error) }
         var failure = CallFailure.unanswered(failures + silent)
         if error.code == .cancelled { failure.code = .cancelled }
         return failure
@@ -146,7 +146,8 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
 
     /// No member can be reached.
     private mutating func addOthers() -> Bool {
-        guard !hasOthers, failures.allSatisfy(\.error.isSilence), let others = route?.others, !others.isEmpty else {
+        guard !hasOthers, failures.allSatisfy({ $0.error.isSilence }), let others = route?.others, !others.isEmpty
+        else {
             return false
         }
         hasOthers = true

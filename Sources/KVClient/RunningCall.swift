@@ -83,7 +83,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
                 if state.withLock({ $0.route == nil }) { return end { _ in .failure(error) } }
             }
             let now = client.time.monotonicMicroseconds
-            let underWay = state.withLock { $0.attempts.filter(\.isUnderWay).map(\.request) }
+            // Key paths of a generic type would be looked up anew each time.
+            let underWay = state.withLock { $0.attempts.compactMap { $0.isUnderWay ? $0.request : nil } }
             for request in underWay { client.checkSilence(request, now: now) }
             let isRunning = state.withLock { if case .running = $0.phase { true } else { false } }
             guard isRunning else { return }
@@ -156,7 +157,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         let (isRunning, hasOvertaken) = state.withLock { state in
             guard case .running = state.phase, let route = route ?? state.route else { return (false, false) }
             state.plan.ended(number, answer, client.context(route, now: now))
-            return (true, state.attempts[..<number].contains(where: \.isUnderWay))
+            return (true, state.attempts[..<number].contains { $0.isUnderWay })
         }
         if hasOvertaken, case .success = answer, let observer = client.observer { observer.hedgeWon() }
         if isRunning { goOn() }
@@ -213,7 +214,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         let ended = state.withLock { state -> (tell: @Sendable (Outcome) -> Void, Outcome, [@Sendable () -> Void])? in
             defer { (state.phase, state.cleanUps) = (.ended, []) }
             guard case .running(let tell) = state.phase else { return nil }
-            return (tell, outcome(state.plan), state.cleanUps + state.attempts.compactMap(\.cancel))
+            return (tell, outcome(state.plan), state.cleanUps + state.attempts.compactMap { $0.cancel })
         }
         guard let ended else { return }
         for cleanUp in ended.2 { cleanUp() }

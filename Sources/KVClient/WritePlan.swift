@@ -68,9 +68,11 @@ package struct WritePlan<Request: MutationRequest>: CallPlan {
             if context.now < retryAt { return .wait(until: retryAt, looksForView: true) }
             if let step = payForRetry(context) { return step }
         }
+        let elapsed = context.now - min(began, context.now)
+        request.inDoubtMilliseconds = mayHaveHappened ? UInt32(clamping: max(1, elapsed)) : 0
         attempts.append(attempt)
         request.view = attempt.view
-        return .ask(node: attempt.node, request.aged(byMilliseconds: context.now - min(began, context.now)))
+        return .ask(node: attempt.node, request.aged(byMilliseconds: elapsed))
     }
 
     package mutating func ended(_ number: Int, _ result: Result<MutationResponse, RPCError>, _ context: CallContext) {
@@ -89,13 +91,13 @@ package struct WritePlan<Request: MutationRequest>: CallPlan {
     }
 
     package func failure(_ error: RPCError) -> CallFailure {
-        let silent = attempts.filter(\.isUnderWay).map { CallFailure.Replica(node: $0.node, error: error) }
+        let silent = attempts.filter { $0.isUnderWay }.map { CallFailure.Replica(node: $0.node, error: error) }
         var failure = CallFailure.write(failures + silent, isInDoubt: mayHaveHappened, isOutOfBudget: isOutOfBudget)
         if error.code == .cancelled { failure.code = .cancelled }
         return failure
     }
 
-    private var mayHaveHappened: Bool { isInDoubt || attempts.contains(where: \.isUnderWay) }
+    private var mayHaveHappened: Bool { isInDoubt || attempts.contains { $0.isUnderWay } }
 
     /// To the primary; as long as no view is known, to each node in turn, which tells it.
     private func nextAttempt(_ context: CallContext) -> Attempt {

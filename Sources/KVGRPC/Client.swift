@@ -1,5 +1,6 @@
 internal import CLinux
 internal import Glibc
+internal import KVSecurity
 internal import KVTransport
 internal import KVWire
 
@@ -7,11 +8,16 @@ internal import KVWire
 final class Client {
     let socket: Int32
     let http2: HTTP2Connection
+    /// Nil = its bytes are on the socket as they are.
+    var tls: TLSLayer?
+    private let workspace: TLSWorkspace
     private var unsent = ByteQueue()
     /// Frames wait until the socket has room.
     var hasMore = false
     /// The client broke the protocol: it is closed once it was told.
     var isBroken = false
+    /// It was told its last, and is closed once it has left.
+    private(set) var isDismissed = false
     /// The epoll events that it is registered for.
     var interest = Epoll.readable
     /// Bytes came or went since the last look for stalled clients.
@@ -19,20 +25,25 @@ final class Client {
     /// What the server's budget was charged for it.
     var chargedBytes = 0
 
-    init(socket: Int32, http2: HTTP2Connection) {
+    /// - Parameter workspace: shared by the clients of a loop.
+    init(socket: Int32, http2: HTTP2Connection, tls: TLSLayer?, workspace: TLSWorkspace) {
         self.socket = socket
         self.http2 = http2
+        self.tls = tls
+        self.workspace = workspace
     }
 
     deinit { close(socket) }
 
     var hasUnsent: Bool { !unsent.isEmpty }
-    var heldBytes: Int { http2.heldBytes + unsent.capacity }
+    var heldBytes: Int { http2.heldBytes + unsent.capacity + (tls?.heldBytes ?? 0) }
+    /// What HTTP/2 has to say has to wait.
+    var isShakingHands: Bool { tls.map { !$0.session.isEstablished } ?? false }
 
     /// It leaves its bytes unread, or has yet to say that it speaks HTTP/2, and nothing has moved since the last time.
     func isStalled() -> Bool {
         defer { hasMoved = false }
-        return !hasMoved && (hasUnsent || !http2.isEstablished)
+        return isDismissed || !hasMoved && (hasUnsent || !http2.isEstablished)
     }
 
     /// Returns how many bytes arrived, 0 = none now; nil = the connection has ended.
@@ -63,9 +74,22 @@ final class Client {
 
     private func send(_ bytes: UnsafeRawBufferPointer) -> Int? {
         if bytes.isEmpty { return 0 }
-        let count = linux_send(socket, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+        let count = tls?.send(bytes, by: workspace.output, transmit) ?? transmit(bytes)
         if count > 0 { hasMoved = true }
         return count >= 0 ? count : Self.isTemporary(errno) ? 0 : nil
+    }
+
+    /// Sends bytes as they are; as `send` of the system.
+    func transmit(_ bytes: UnsafeRawBufferPointer) -> Int {
+        linux_send(socket, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+    }
+
+    /// Serves the client no longer. It has time to read these last bytes: a socket that is closed over unread ones is
+    /// reset.
+    func dismiss(saying bytes: UnsafeRawBufferPointer) {
+        isDismissed = true
+        _ = transmit(bytes)
+        shutdown(socket, Int32(SHUT_WR))
     }
 
     private static func isTemporary(_ failure: Int32) -> Bool { failure == EAGAIN || failure == EINTR }

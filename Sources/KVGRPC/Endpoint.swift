@@ -18,8 +18,8 @@ enum Endpoint: Hashable {
             "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": .reflection,
             "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": .reflection,
         ]
-        // Servers call each other by their own protocol.
-        for (method, name) in Method.all where name.hasPrefix("kv.Kv.") {
+        // Servers call each other by their own protocol, and here each call shows its token itself.
+        for (method, name) in Method.all where name.hasPrefix("kv.Kv.") && method != .authenticate {
             paths["/kv.Kv/" + name.dropFirst("kv.Kv.".count)] = .store(method)
         }
         return paths

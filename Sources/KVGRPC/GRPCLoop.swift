@@ -2,6 +2,7 @@ internal import CLinux
 internal import Glibc
 internal import KVTransport
 internal import KVWire
+internal import Logging
 internal import Synchronization
 
 /// One thread of the gRPC port: waits for its clients' events, and handles each with one read, one batch of calls and
@@ -25,10 +26,13 @@ final class GRPCLoop {
     private let epoll: Epoll
     private let mailbox: Mailbox
     private let gauges: Gauges
-    private let handler: any RequestHandler
+    let logger: Logger
+    let handler: any RequestHandler
+    private let callGuard: (any CallGuard)?
     private let executor: CallExecutor
-    private let clock = SteadyClock()
-    private let input = UnsafeMutableRawBufferPointer.allocate(byteCount: bufferBytes, alignment: 64)
+    let clock = SteadyClock()
+    let workspace = TLSWorkspace()
+    let input = UnsafeMutableRawBufferPointer.allocate(byteCount: bufferBytes, alignment: 64)
     private let output = OutputBuffer(capacity: bufferBytes)
     private var clients: [UInt64: Client] = [:]
     private var lastNumber = firstNumber - 1
@@ -43,7 +47,9 @@ final class GRPCLoop {
         mailbox: Mailbox,
         gauges: Gauges,
         handler: any RequestHandler,
-        executor: CallExecutor
+        callGuard: (any CallGuard)?,
+        executor: CallExecutor,
+        logger: Logger
     ) {
         self.configuration = configuration
         self.listener = listener
@@ -51,7 +57,9 @@ final class GRPCLoop {
         self.mailbox = mailbox
         self.gauges = gauges
         self.handler = handler
+        self.callGuard = callGuard
         self.executor = executor
+        self.logger = logger
     }
 
     deinit {
@@ -97,7 +105,8 @@ final class GRPCLoop {
 
     private func handle(_ client: Client, _ events: UInt32) {
         if events & Epoll.readable != 0, client.interest & Epoll.readable != 0 {
-            guard let count = client.receive(into: input) else { return close(client) }
+            guard let count = receive(client) else { return close(client) }
+            if client.isDismissed { return }
             client.http2.now = clock.milliseconds
             let bytes = UnsafeRawBufferPointer(rebasing: input[..<count])
             if count > 0, !client.http2.receive(bytes) { client.isBroken = true }
@@ -109,6 +118,7 @@ final class GRPCLoop {
 
     /// Executes what is ready, and sends what there is to say.
     private func advance(_ client: Client) {
+        if client.isShakingHands || client.isDismissed { return }
         if client.hasUnsent, !client.sendRest() { return close(client) }
         if !client.hasUnsent {
             if !client.isBroken { executor.execute(client.http2, now: clock.milliseconds) }
@@ -218,7 +228,12 @@ final class GRPCLoop {
         gauges.connectionCount.add(1, ordering: .relaxed)
         lastNumber += 1
         let limits = HTTP2Connection.Limits(maxPayloadBytes: configuration.maxPayloadBytes)
-        let client = Client(socket: socket, http2: HTTP2Connection(number: lastNumber, limits: limits))
+        let client = Client(
+            socket: socket,
+            http2: HTTP2Connection(number: lastNumber, limits: limits, callGuard: callGuard),
+            tls: listener.makeTLS(isHTTP2: true),
+            workspace: workspace
+        )
         clients[lastNumber] = client
         epoll.add(socket, events: client.interest, token: lastNumber)
         advance(client)

@@ -2,6 +2,7 @@ internal import Glibc
 internal import KVCore
 package import KVTransport
 package import KVWire
+package import Logging
 internal import Synchronization
 
 /// The gRPC port of a node: standard gRPC over HTTP/2, on threads of its own, so that neither port keeps the other
@@ -30,6 +31,10 @@ package final class GRPCServer: Sendable {
         }
     }
 
+    /// - Returns: what answers calls, and what decides which ones; nil = all are answered.
+    package typealias MakeHandler =
+        @Sendable (any LateAnswers) -> (handler: any RequestHandler, callGuard: (any CallGuard)?)
+
     private enum State {
         case ready
         case running(Listener, threads: [pthread_t], mailboxes: [Mailbox])
@@ -38,7 +43,8 @@ package final class GRPCServer: Sendable {
 
     private let configuration: Configuration
     private let router: any RequestRouter
-    private let makeHandler: @Sendable (any LateAnswers) -> any RequestHandler
+    private let logger: Logger
+    private let makeHandler: MakeHandler
     let gauges = Gauges()
     private let state = Mutex(State.ready)
 
@@ -48,10 +54,12 @@ package final class GRPCServer: Sendable {
     package init(
         configuration: Configuration,
         router: any RequestRouter,
-        makeHandler: @escaping @Sendable (any LateAnswers) -> any RequestHandler
+        logger: Logger,
+        makeHandler: @escaping MakeHandler
     ) {
         self.configuration = configuration
         self.router = router
+        self.logger = logger
         self.makeHandler = makeHandler
     }
 
@@ -68,8 +76,8 @@ package final class GRPCServer: Sendable {
             }
             let threads = loops.enumerated().map { number, loop in
                 let (epoll, mailbox) = loop
-                return Thread.start(named: "grpc-\(number)") { [configuration, router, makeHandler, gauges] in
-                    let handler = makeHandler(mailbox)
+                return Thread.start(named: "grpc-\(number)") { [configuration, router, logger, makeHandler, gauges] in
+                    let (handler, callGuard) = makeHandler(mailbox)
                     GRPCLoop(
                         configuration: configuration,
                         listener: listener,
@@ -77,7 +85,9 @@ package final class GRPCServer: Sendable {
                         mailbox: mailbox,
                         gauges: gauges,
                         handler: handler,
-                        executor: CallExecutor(handler: handler, router: router, answers: mailbox)
+                        callGuard: callGuard,
+                        executor: CallExecutor(handler: handler, router: router, answers: mailbox),
+                        logger: logger
                     ).run()
                 }
             }

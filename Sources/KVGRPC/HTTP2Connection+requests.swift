@@ -39,6 +39,7 @@ extension HTTP2Connection {
         let call = Call(stream: stream, deadline: now + GRPCTimeout.defaultMilliseconds)
         calls[stream] = call
         opening = call
+        token = nil
     }
 
     /// - Returns: false = the headers are too large.
@@ -52,6 +53,7 @@ extension HTTP2Connection {
         case 12 where Self.equal(name, "content-type"): call.isGRPC = Self.isGRPC(value)
         case 12 where Self.equal(name, "grpc-timeout"):
             if let milliseconds = GRPCTimeout.milliseconds(value) { call.deadline = now + milliseconds }
+        case 13 where callGuard != nil && Self.equal(name, "authorization"): token = Self.token(value)
         default: break
         }
         return true
@@ -66,7 +68,30 @@ extension HTTP2Connection {
             nghttp2_submit_response(session, call.stream, fields.baseAddress, fields.count, nil)
             return
         }
-        if call.endpoint == nil { fail(call, RPCError(.unimplemented, "this server knows no such method")) }
+        guard let endpoint = call.endpoint else {
+            return fail(call, RPCError(.unimplemented, "this server knows no such method"))
+        }
+        if let refusal = refusal(of: endpoint) { fail(call, refusal) }
+    }
+
+    /// Health and reflection tell nothing that is secret, and Kubernetes asks for health without TLS. All else is
+    /// judged here, before its request is kept, executed or routed: other nodes do what this one asks.
+    private func refusal(of endpoint: Endpoint) -> RPCError? {
+        guard case .store(let method) = endpoint else { return nil }
+        if needsTLS {
+            return RPCError(.invalidArgument, "the server speaks TLS at this port: make a secure channel to it")
+        }
+        return callGuard?.refusal(of: method, token: token, connection: number, names: certificateNames)
+    }
+
+    private static let scheme = Array("bearer ".utf8)
+
+    /// Of `Bearer TOKEN`; nil for any other scheme.
+    private static func token(_ authorization: UnsafeRawBufferPointer) -> [UInt8]? {
+        guard authorization.count > scheme.count, zip(authorization, scheme).allSatisfy({ $0 | 0x20 == $1 }) else {
+            return nil
+        }
+        return Array(authorization[scheme.count...])
     }
 
     func received(_ bytes: UnsafeRawBufferPointer, _ stream: Int32) {

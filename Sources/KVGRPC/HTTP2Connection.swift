@@ -32,14 +32,23 @@ final class HTTP2Connection {
     var outputBytes = 0
     /// The call whose headers are arriving.
     var opening: Call?
+    /// Nil = every call is executed.
+    let callGuard: (any CallGuard)?
+    /// The client speaks no TLS, and has to.
+    var needsTLS = false
+    /// Those of the certificate that the client has proved.
+    var certificateNames: [String] = []
+    /// What that call shows.
+    var token: [UInt8]?
     /// Set before bytes are received; milliseconds of the steady clock.
     var now: UInt64 = 0
     /// The client has shown that it speaks HTTP/2.
     var isEstablished = false
 
-    init(number: UInt64, limits: Limits) {
+    init(number: UInt64, limits: Limits, callGuard: (any CallGuard)? = nil) {
         self.number = number
         self.limits = limits
+        self.callGuard = callGuard
         openSession()
     }
 

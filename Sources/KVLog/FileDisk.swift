@@ -5,14 +5,13 @@ package final class FileDisk: Disk {
     private let path: String
     private let directory: Int32
 
-    /// - Parameter creates: whether to create the directory if it is missing; the folder above it must exist.
+    /// - Parameter creates: whether to create the directory, and those above it, if they are missing.
     /// - Throws: the system's reason, or that another process uses the directory.
     package init(path: String, creates: Bool) throws(DiskError) {
         self.path = path
         // A limit on the size of files is an error of the write. By default it would end the process.
         signal(SIGXFSZ, SIG_IGN)
-        let isNew = creates && mkdir(path, 0o700) == 0
-        if creates, !isNew, errno != EEXIST { throw DiskError(errno, "create \(path)") }
+        if creates { try Self.create(path) }
         directory = Glibc.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         if directory < 0 { throw DiskError(errno, "open \(path)") }
         if flock(directory, LOCK_EX | LOCK_NB) != 0 {
@@ -21,14 +20,20 @@ package final class FileDisk: Disk {
             throw code == EWOULDBLOCK
                 ? DiskError("use \(path)", "another process uses it") : DiskError(code, "lock \(path)")
         }
-        if isNew { try Self.flushFolder(above: directory, path) }
     }
 
     deinit { close(directory) }
 
-    /// A power cut could take a new directory with all that is in it.
-    private static func flushFolder(above directory: Int32, _ path: String) throws(DiskError) {
-        let folder = openat(directory, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+    private static func create(_ path: String) throws(DiskError) {
+        var code = mkdir(path, 0o700) == 0 ? 0 : errno
+        if code == ENOENT, let slash = path.drop(while: { $0 == "/" }).lastIndex(of: "/") {
+            try create(String(path[..<slash]))
+            code = mkdir(path, 0o700) == 0 ? 0 : errno
+        }
+        if code == EEXIST { return }
+        if code != 0 { throw DiskError(code, "create \(path)") }
+        // A power cut could take a new directory with all that is in it.
+        let folder = Glibc.open(path + "/..", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { close(folder) }
         if folder < 0 || fsync(folder) != 0 { throw DiskError(errno, "flush the folder of \(path)") }
     }

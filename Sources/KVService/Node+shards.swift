@@ -29,8 +29,23 @@ extension Node {
         setPublication(of: shard, publication)
         guard let store = table[shard].store?.takeUnretainedValue() else { return }
         table.setView(of: shard, publication.view)
+        if publication.role.isPrimary && !table[shard].isPrimary {
+            // What other primaries sent is refused by now, and nothing comes through this one yet.
+            reigns.withLock { $0[shard - 1] = Reign(began: surroundings.now, newestTime: store.newestTime) }
+        }
         table[shard] = ShardWord(store, publication.role)
         store.fence()
+    }
+
+    /// A reign begins with its first write, so that also what was sent to the last primary shortly before can be told
+    /// from it. Called before a write of which an earlier attempt is in doubt: those come first. No stripe is locked.
+    func delayReign(of shard: Int, _ store: ShardStore) {
+        let reign = reign(of: shard)
+        let now = surroundings.now
+        guard now < reign.began + 1000, store.newestTime == reign.newestTime else { return }
+        reigns.withLock { reigns in
+            if reigns[shard - 1] == reign { reigns[shard - 1].began = now }
+        }
     }
 
     /// Ends the replica of a shard. Its records are freed by and by, in `NodeHandler.maintain`.
@@ -52,6 +67,14 @@ extension Node {
         log.outdate(shard)
     }
 
+}
+
+/// A time in which a node has been the primary of a shard.
+struct Reign: Equatable {
+    /// By the steady clock, in milliseconds.
+    var began: UInt64 = 0
+    /// The greatest `Version.time` of the records that it began with.
+    var newestTime: UInt64 = .max
 }
 
 extension ShardStore {

@@ -14,7 +14,7 @@ extension Node {
 
     func statusWithoutShards(now: UInt64) -> GetStatusResponse {
         let condition = condition.withLock { $0 }
-        let (epoch, problems) = replication.withLock { ($0.epoch, $0.problems) }
+        let (epoch, problems, notices) = replication.withLock { ($0.epoch, $0.problems, $0.notices) }
         var status = GetStatusResponse(
             node: name,
             serverVersion: serverVersion,
@@ -28,7 +28,8 @@ extension Node {
             cluster: cluster.name,
             registry: registry,
             problems: [condition.registryProblem, diskProblem].compactMap(\.self) + condition.securityProblems
-                + problems
+                + problems,
+            notices: notices
         )
         status.connections = condition.connections
         return status

@@ -44,6 +44,7 @@ package final class Node: Sendable {
     let report: @Sendable (ReplicationEvent) -> Void
     let replication: Mutex<ReplicationCoordinator>
     private let publications: Mutex<[Publication?]>
+    let reigns: Mutex<[Reign]>
     let pacer: Mutex<CopyPacer>
     let spreading = Mutex(Spreading())
     /// For writes that are carried to another node.
@@ -131,8 +132,9 @@ package final class Node: Sendable {
             )
         )
         publications = Mutex(Array(repeating: nil, count: cluster.shardCount))
+        reigns = Mutex(Array(repeating: Reign(), count: cluster.shardCount))
         generations = Mutex(Array(repeating: 0, count: cluster.shardCount))
-        stamper = Mutex(VersionStamper(process: process, index: 0))
+        stamper = Mutex(VersionStamper(writer: VersionStamper.writer(0, of: process)))
         pacer = Mutex(CopyPacer(bytesPerSecond: copyOptions.bytesPerSecond))
         readSection = Mutex(reclamation.makeReadSection())
         table = ShardTable(shardCount: cluster.shardCount)
@@ -172,6 +174,9 @@ package final class Node: Sendable {
     func setPublication(of shard: Int, _ publication: Publication) {
         publications.withLock { $0[shard - 1] = publication }
     }
+
+    /// Since when the node has been the primary of a shard, or last was.
+    func reign(of shard: Int) -> Reign { reigns.withLock { $0[shard - 1] } }
 
     /// The newest view that the node knows.
     func view(of shard: Int) -> View? { publication(of: shard)?.redirect }

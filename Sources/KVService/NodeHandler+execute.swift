@@ -54,6 +54,7 @@ extension NodeHandler {
         output: OutputBuffer
     ) -> Refusal? {
         let shard = target.pointee.shard
+        if mutation.pointee.inDoubtMilliseconds > 0 { noteRetry(at: target) }
         target.pointee.stripe.lock()
         let word = node.table[shard]
         guard word.storeAddress == target.pointee.store else {

@@ -52,8 +52,8 @@ extension NodeHandler {
         for index in request.entries.indices where !store(request.entries[index], now: now) {
             response.refused.append(index)
         }
-        let address = address(of: frame)
         guard request.isDurable else { return writer.response(frame.requestID, response, to: output) }
+        let address = address(of: frame)
         // With it the primary asks again, for the memory alone.
         let failure = RPCError(.failedPrecondition, "the disk of \(node.name) fails, or there is none")
         guard let log = node.log else { return address.send(failure) }
@@ -132,7 +132,12 @@ extension NodeHandler {
 
     /// - Returns: nil = nothing of the shard was on the disk.
     private func store(for page: CopyPage, onlyPending: Bool) throws(RPCError) -> ShardStore? {
-        if page.isOfDisk { return node.log?.found(page.shard) }
+        if page.isOfDisk {
+            if let found = node.log?.found(page.shard) { return found }
+            // "Nothing" would be a loss.
+            if node.log?.isTaken(page.shard) == true { throw node.notReady(page.shard) }
+            return nil
+        }
         let word = node.table[page.shard]
         let isKnown = node.table.view(of: page.shard) >= page.view || node.ablations.contains(.copyView)
         guard let store = word.store?.takeUnretainedValue(), isKnown, onlyPending || word.isMember else {

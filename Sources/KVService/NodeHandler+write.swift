@@ -9,6 +9,9 @@ extension NodeHandler {
         case store(Version)
         /// The very record is in place: this is a retry.
         case isStored(Record)
+        /// A record is in place that came after the call of this write began: the write is overwritten.
+        /// - Parameter pending: that record, where others may not have it.
+        case overwritten(pending: Record?)
         /// A greater version is in place.
         /// - Parameter pending: its record, where others may not have it.
         case superseded(Version, pending: Record?)
@@ -42,8 +45,34 @@ extension NodeHandler {
             return .store(stamper.stamp(now: now, above: greatest, isConditional: hasCondition))
         }
         if version > greatest { return .store(version) }
-        let isPending = !isAlone && current?.isPending == true
-        return .superseded(greatest, pending: isPending ? current.map { Record($0, now: now) } : nil)
+        guard let current else { return .superseded(greatest, pending: nil) }
+        let pending = !isAlone && current.isPending ? Record(current, now: now) : nil
+        let cameLater = isNewer(current.version, thanCallOf: mutation, of: target.pointee.shard, now: now)
+        return cameLater ? .overwritten(pending: pending) : .superseded(greatest, pending: pending)
+    }
+
+    @inline(never)
+    func noteRetry(at target: UnsafePointer<Target>) {
+        let store = Unmanaged<ShardStore>.fromOpaque(UnsafeRawPointer(bitPattern: target.pointee.store)!)
+        store._withUnsafeGuaranteedRef { node.delayReign(of: target.pointee.shard, $0) }
+    }
+
+    /// R4: whether a record certainly came after the call of this write began, and did not depend on what it replaced.
+    /// Then the write took effect before that record, or takes effect just before it now.
+    private func isNewer(
+        _ version: Version,
+        thanCallOf mutation: UnsafePointer<MutationView>,
+        of shard: Int,
+        now: UInt64
+    ) -> Bool {
+        let elapsed = UInt64(mutation.pointee.inDoubtMilliseconds)
+        guard elapsed > 0, mutation.pointee.condition.isNone, !version.isConditional,
+            !mutation.pointee.isDurable, !isAlwaysDurable
+        else { return false }
+        if node.ablations.contains(.reign) { return true }
+        let reign = node.reign(of: shard)
+        // The client's clock may run faster, and counts whole milliseconds.
+        return version.time > reign.newestTime && reign.began + elapsed > now + elapsed / 16 + 2
     }
 
     /// Of the tombstones of the target's shard that went.
@@ -86,6 +115,10 @@ extension NodeHandler {
     ) {
         switch judgement {
         case .store: preconditionFailure("stored where the stripe is locked")
+        case .overwritten(let pending):
+            let response = MutationResponse(version: mutation.pointee.withVersion ? mutation.pointee.version : .none)
+            if let pending { return refuse(for: pending, of: shard, response, request) }
+            writer.response(request.pointee.requestID, response, to: output)
         case .superseded(let version, let pending):
             let response = MutationResponse(current: version)
             if let pending { return refuse(for: pending, of: shard, response, request) }
@@ -256,6 +289,7 @@ extension NodeHandler {
                     request: request,
                     isDelete: isDelete,
                     expiresAt: record.expiresAt,
+                    began: now,
                     deadline: deadline,
                     address: address,
                     isInDoubt: true
@@ -308,8 +342,10 @@ extension NodeHandler {
             request: carried,
             isDelete: mutation.pointee.kind == .deleted,
             expiresAt: expiresAt,
+            began: now - min(now, UInt64(mutation.pointee.inDoubtMilliseconds)),
             deadline: deadline(of: request, now: now),
-            address: address(of: request.pointee)
+            address: address(of: request.pointee),
+            isInDoubt: mutation.pointee.inDoubtMilliseconds > 0
         )
     }
 

@@ -60,7 +60,7 @@ package final class NodeHandler: RequestHandler {
         ignoresVersions = node.ablations.contains(.versions)
         appender = node.log?.records.makeAppender()
         readSection = node.reclamation.makeReadSection()
-        stamper = VersionStamper(process: node.process, index: index + 1)
+        stamper = VersionStamper(writer: VersionStamper.writer(index + 1, of: node.process))
         storedSpreads.initialize(to: [])
         progress.initialize(to: Progress())
     }

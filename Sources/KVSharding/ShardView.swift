@@ -11,8 +11,10 @@ package struct ShardView: Sendable, Hashable {
         package var incarnation: UInt64
         /// Tells whether the system knows that the replica's process has ended.
         package var process: UInt64
-        /// The number of the view in which it joined.
+        /// The number of the view in which it joined; 0 = its records are those of an earlier one, and some are missing.
         package var joined: UInt64
+
+        package var isOutdated: Bool { joined == 0 }
 
         package init(node: String, incarnation: UInt64, process: UInt64, joined: UInt64) {
             self.node = node
@@ -31,7 +33,7 @@ package struct ShardView: Sendable, Hashable {
     /// Earlier replicas whose disks have what is left of the shard: the primary merges it before it answers. Empty in
     /// most views.
     package var recovering: [Replica]
-    /// The number of the view in which the shard last began empty.
+    /// The number of the view in which the shard last began empty, or with outdated records.
     package var began: UInt64
 
     package static let firstNumber: UInt64 = 2

@@ -54,6 +54,13 @@ public final class ShardStore: Sendable {
 
     package func raiseDroppedTime(to time: UInt64) { droppedTimeWord.max(time, ordering: .relaxed) }
 
+    /// The greatest `Version.time` of all that was ever stored or dropped. Waits for operations that are under way.
+    package var newestTime: UInt64 {
+        var newest = droppedTime
+        forEachStripe { newest = max(newest, $0.state.pointee.newestTime) }
+        return newest
+    }
+
     /// The store's counters. Each stripe is read at its own moment.
     package var statistics: ShardStatistics {
         var total = ShardStatistics()

@@ -81,6 +81,7 @@ extension Stripe {
         else { return .outOfMemory }
         segment.insert(entry, hash: hash)
         count(header, by: 1)
+        note(header)
         state.pointee.digests.insert(header, fingerprint)
         return .stored
     }
@@ -115,8 +116,13 @@ extension Stripe {
             count(oldHeader, by: -1)
             count(header, by: 1)
         }
+        note(header)
         state.pointee.digests.replace(oldHeader, with: header, fingerprint)
         return true
+    }
+
+    private func note(_ header: EntryHeader) {
+        if header.version.time > state.pointee.newestTime { state.pointee.newestTime = header.version.time }
     }
 
     /// Adds a record to the counters, or takes it out.

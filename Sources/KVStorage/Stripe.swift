@@ -15,6 +15,8 @@ struct StripeState: ~Copyable {
     var tombstoneCount: Int32 = 0
     /// Key and value bytes of the live records.
     var liveBytes = 0
+    /// The greatest `Version.time` that was ever stored.
+    var newestTime: UInt64 = 0
 
     /// One cache line. Its last word is the directory of depth 0: a small table needs no memory but that and one
     /// segment.

@@ -39,7 +39,8 @@ extension RequestDecoder {
                     )
                 ),
                 withVersion: message.pointee.with_version != 0,
-                isDurable: message.pointee.durable != 0
+                isDurable: message.pointee.durable != 0,
+                inDoubtMilliseconds: message.pointee.in_doubt_ms
             )
         )
         return true
@@ -64,7 +65,8 @@ extension RequestDecoder {
                     )
                 ),
                 withVersion: false,
-                isDurable: message.pointee.durable != 0
+                isDurable: message.pointee.durable != 0,
+                inDoubtMilliseconds: message.pointee.in_doubt_ms
             )
         )
         return true

@@ -68,6 +68,8 @@ package struct SetRequest: RequestMessage {
     package var withVersion: Bool
     /// Answered only when it is on the disks of all replicas.
     package var isDurable = false
+    /// How long ago the call began, if an earlier attempt may have been executed; else 0.
+    package var inDoubtMilliseconds: UInt32 = 0
 
     package init(
         key: [UInt8],
@@ -104,6 +106,7 @@ package struct SetRequest: RequestMessage {
         message.if_version_writer = condition.version.writer
         message.with_version = withVersion ? 1 : 0
         message.durable = isDurable ? 1 : 0
+        message.in_doubt_ms = inDoubtMilliseconds
         return key.withUnsafeBytes { key in
             value.withUnsafeBytes { value in
                 message.key = ProtobufCBinaryData(viewing: key)
@@ -129,6 +132,7 @@ package struct SetRequest: RequestMessage {
             withVersion: view.withVersion
         )
         isDurable = view.isDurable
+        inDoubtMilliseconds = view.inDoubtMilliseconds
     }
 }
 
@@ -141,6 +145,8 @@ package struct DeleteRequest: RequestMessage {
     package var version: Version
     package var condition: WriteCondition
     package var isDurable = false
+    /// How long ago the call began, if an earlier attempt may have been executed; else 0.
+    package var inDoubtMilliseconds: UInt32 = 0
 
     package init(key: [UInt8], view: UInt64 = 0, version: Version = .none, condition: WriteCondition = .none) {
         self.key = key
@@ -160,6 +166,7 @@ package struct DeleteRequest: RequestMessage {
         message.if_version_time = condition.version.time
         message.if_version_writer = condition.version.writer
         message.durable = isDurable ? 1 : 0
+        message.in_doubt_ms = inDoubtMilliseconds
         return key.withUnsafeBytes { key in
             message.key = ProtobufCBinaryData(viewing: key)
             return kv__delete_request__pack(&message, bytes.assumingMemoryBound(to: UInt8.self))
@@ -178,5 +185,6 @@ package struct DeleteRequest: RequestMessage {
             condition: view.condition
         )
         isDurable = view.isDurable
+        inDoubtMilliseconds = view.inDoubtMilliseconds
     }
 }

@@ -22,6 +22,8 @@ package struct MutationView {
     package var withVersion: Bool
     /// Answered only when it is on the disks of all replicas.
     package var isDurable: Bool
+    /// How long ago the call began, if an earlier attempt may have been executed; else 0.
+    package var inDoubtMilliseconds: UInt32 = 0
 }
 
 /// What has to be in place for a write to happen.

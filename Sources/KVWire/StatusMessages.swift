@@ -93,6 +93,8 @@ package struct GetStatusResponse: ConvertedMessage, Hashable {
     package var registry: String
     /// What an operator should know of, in words, with the command that helps.
     package var problems: [String]
+    /// What has happened, and keeps nobody from anything now.
+    package var notices: [String]
     package var connections = ConnectionUsage()
 
     package init(
@@ -108,7 +110,8 @@ package struct GetStatusResponse: ConvertedMessage, Hashable {
         isDraining: Bool = false,
         cluster: String = "",
         registry: String = "",
-        problems: [String] = []
+        problems: [String] = [],
+        notices: [String] = []
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -123,6 +126,7 @@ package struct GetStatusResponse: ConvertedMessage, Hashable {
         self.cluster = cluster
         self.registry = registry
         self.problems = problems
+        self.notices = notices
     }
 
     static var unpackC: UnpackFunction<Kv__GetStatusResponse> { kv__get_status_response__unpack }
@@ -160,7 +164,8 @@ package struct GetStatusResponse: ConvertedMessage, Hashable {
             isDraining: message.draining != 0,
             cluster: String(cString: message.cluster),
             registry: String(cString: message.registry),
-            problems: (0..<message.n_problems).map { String(cString: message.problems[$0]!) }
+            problems: (0..<message.n_problems).map { String(cString: message.problems[$0]!) },
+            notices: (0..<message.n_notices).map { String(cString: message.notices[$0]!) }
         )
         if let connections = message.connections { self.connections = ConnectionUsage(connections.pointee) }
     }
@@ -179,6 +184,7 @@ package struct GetStatusResponse: ConvertedMessage, Hashable {
         message.pointee.cluster = builder.text(cluster)
         message.pointee.registry = builder.text(registry)
         (message.pointee.n_problems, message.pointee.problems) = builder.list(problems, builder.text)
+        (message.pointee.n_notices, message.pointee.notices) = builder.list(notices, builder.text)
         if connections != ConnectionUsage() { message.pointee.connections = connections.message(in: builder) }
         (message.pointee.n_shards, message.pointee.shards) = builder.list(shards) { shard in
             let status = builder.make(kv__shard_status__init)

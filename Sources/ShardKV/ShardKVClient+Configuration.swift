@@ -1,4 +1,5 @@
 public import CoreMetrics
+package import KVTransport
 
 /// Where a client finds the shard map.
 public enum ShardMapSource: Sendable {
@@ -51,6 +52,8 @@ extension ShardKVClient {
         public var tls: TLS?
         /// What the client shows to servers that want it.
         public var token: Token?
+        /// What connections do besides: a server's own prove that they are of its cluster.
+        package var connections = ConnectionOptions()
         /// False = without the budget for retries, to show what it is for.
         package var limitsRetries = true
 

@@ -91,7 +91,7 @@ extension SetRequest {
     /// - Throws: INVALID_ARGUMENT for a time to live that is not above zero: on the wire, 0 stands for "never expires".
     init(_ key: [UInt8], _ value: [UInt8], _ options: WriteOptions) throws(ShardKVError) {
         if let ttl = options.ttl, ttl <= .zero {
-            throw ShardKVError(.invalidArgument, "the TTL is \(ttl), and must be above 0; nil = never expires")
+            throw ShardKVError(.invalidArgument, "the TTL must be above 0, not \(ttl); without one a value stays")
         }
         self.init(
             key: key,

@@ -43,9 +43,9 @@ public final class ShardKVClient: Service, Sendable {
         let time = SystemTime()
         let (map, epoch, file) = try Self.read(configuration.shardMap, time)
         let seeds = try Self.seeds(configuration.shardMap)
-        var options = ConnectionOptions()
+        var options = configuration.connections
         options.connectionsPerNode = configuration.connectionsPerNode
-        options.tls = try configuration.tls.map { tls throws(ShardKVError) in try tls.options() }
+        if let tls = configuration.tls { options.tls = try tls.options() }
         options.token = configuration.token?.secret
         credentials = options.tls?.credentials
         let metrics = configuration.metricsFactory.map { ClientMetrics($0) }
@@ -53,9 +53,9 @@ public final class ShardKVClient: Service, Sendable {
         options.onLoad = { node, load in nodes.state(of: node).report(load: load) }
         let latestEpoch = Announcement()
         let identity = ClusterIdentity(seeds: Set(seeds.keys))
-        options.welcome = { node, hello throws(RPCError) in
+        options.welcome = { [welcome = options.welcome] node, hello throws(RPCError) in
             try identity.check(hello, of: node)
-            return nil
+            return try welcome(node, hello)
         }
         options.onHello = { _, hello in latestEpoch.tell(hello.mapEpoch) }
         connections = NodeConnections(

@@ -42,6 +42,6 @@ final class LossWatch: Sendable {
         guard let first = ends.min() else {
             return state.faults.append("shard \(shard) began empty though none of its replicas had ended: \(old)")
         }
-        recorder.add(Loss(shard: shard, span: Span(first, recorder.now)))
+        recorder.add(Loss(shard: shard, span: Span(first, recorder.now), leavesOlder: !view.recovering.isEmpty))
     }
 }

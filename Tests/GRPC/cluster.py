@@ -11,6 +11,7 @@ import tempfile
 from pathlib import Path
 
 PROGRAM = os.environ["SHARDKV_BINARY"]
+MAKE_CERTIFICATES = Path(__file__).parents[2] / "scripts/make-certificates.sh"
 
 
 def free_ports(count: int) -> list[int]:
@@ -35,11 +36,19 @@ class Cluster:
         self.map.write_text(json.dumps({"numShards": len(shards), "nodes": addresses, "shards": members}))
         self.targets = {node: f"127.0.0.1:{port}" for node, port in zip(nodes, grpc_ports, strict=True)}
         self._environment = os.environ | {"XDG_STATE_HOME": self._directory.name}
+        self._prepare(nodes)
         self.servers = {node: self._start(node) for node in nodes}
         self.shardkv("status", "--wait-ready", "60")
 
+    def _prepare(self, nodes: list[str]) -> None:
+        """Makes what the servers need."""
+
+    def _options(self, node: str) -> list[str]:
+        """What else a server is started with."""
+        return []
+
     def _start(self, node: str) -> subprocess.Popen[bytes]:
-        options = ["--node", node, "--grpc-listen", self.targets[node]]
+        options = ["--node", node, "--grpc-listen", self.targets[node], *self._options(node)]
         line = [PROGRAM, "server", "--shardmap", str(self.map), *options]
         with Path(self._directory.name, node + ".log").open("wb") as log:
             return subprocess.Popen(line, env=self._environment, stderr=log)
@@ -53,3 +62,27 @@ class Cluster:
             server.send_signal(signal.SIGKILL)
             server.wait()
         self._directory.cleanup()
+
+
+class SecureCluster(Cluster):
+    """Speaks TLS, and wants a token or a certificate: `web` has one that may read."""
+
+    def _prepare(self, nodes: list[str]) -> None:
+        self.certificates = Path(self._directory.name, "certificates")
+        names = [f"{node}@127.0.0.1" for node in nodes]
+        subprocess.run([MAKE_CERTIFICATES, self.certificates, *names, "web"], check=True, capture_output=True)
+        self._tokens = Path(self._directory.name, "tokens")
+        self.tokens = {name: self._make_token(name) for name in ("read", "write", "read,write", "administer")}
+        with self._tokens.open("a") as tokens:
+            tokens.write("web read certificate\n")
+        self._environment |= {"SHARDKV_TLS_CA": str(self.certificates / "ca.pem")}
+        self._environment |= {"SHARDKV_TOKEN": self.tokens["read,write"]}
+
+    def _make_token(self, permissions: str) -> str:
+        line = [PROGRAM, "token", permissions.replace(",", "-"), "--allow", permissions, "--file", self._tokens]
+        return subprocess.run(line, check=True, capture_output=True, text=True).stdout.strip()
+
+    def _options(self, node: str) -> list[str]:
+        files = {"certificate": f"{node}.pem", "key": f"{node}.key", "ca": "ca.pem"}
+        tls = [f"--tls-{option}={self.certificates / name}" for option, name in files.items()]
+        return [f"--tokens={self._tokens}", *tls]

@@ -90,7 +90,10 @@ extension ProcessTests {
             for none in [["0"], ["--ttl", "0s"]] {
                 let refused = try await RunningProcess(["set", "over", "v", "--shardmap", cluster.mapPath] + none)
                     .finish()
-                #expect(refused.exitCode >= 2 && refused.errors.contains("the TTL is 0"), "\(refused.errors)")
+                #expect(
+                    refused.exitCode >= 2 && refused.errors.contains("the TTL must be above 0"),
+                    "\(refused.errors)"
+                )
             }
             #expect(try await cluster.get("over").exitCode == 1)
             #expect(try await cluster.set("farthest", "v", "\(Int64.max)").exitCode == 0, "a deadline saturates")

@@ -47,6 +47,18 @@ extension ProcessTests {
             #expect(try await cluster.get("k").text == "w")
         }
 
+        /// More than a server takes in advance of one connection.
+        @Test func manyWritesCostNoReplica() async throws {
+            let cluster = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]])
+            try await cluster.waitReady()
+            let value = String(repeating: "x", count: 1 << 20)
+            for _ in 0..<3 {
+                let stored = try await cluster.shell((0..<25).map { "set key\($0) \(value)" }, "--timeout", "10s")
+                #expect(stored == Array(repeating: "OK", count: 25))
+            }
+            #expect(!cluster.logs.contains("went on without"), "\(cluster.logs)")
+        }
+
         @Test func oneOfTwoReplicasTakesWritesAloneAndTheOtherComesBack() async throws {
             let cluster = try Cluster(nodes: 2, shards: [[1, 2]])
             try await cluster.waitReady()

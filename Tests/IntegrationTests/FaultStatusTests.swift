@@ -79,7 +79,7 @@ extension ProcessTests {
         @Test func theOnlyNodeOfAShardHasEnded() async throws {
             let cluster = try await healthy(nodes: 2, shards: [[1], [2], [1]])
             try await kill("n1", of: cluster)
-            try await expect(cluster, "shards 1, 3 are out of reach, since n1 does not answer: start n1")
+            try await expect(cluster, "shards 1, 3: out of reach, since n1 does not answer: start n1")
         }
 
         @Test func allRecordsAreLost() async throws {
@@ -87,7 +87,7 @@ extension ProcessTests {
             for node in cluster.nodes { try await kill(node, of: cluster) }
             for node in cluster.nodes { try cluster.start(node) }
             try await cluster.waitReady()
-            try await expect(cluster, "shard 1, 2 began empty", "n1, n2", "--data-dir")
+            try await expect(cluster, "shards 1, 2: began empty, since n1 and n2 lost the records", "--data-dir")
         }
 
         @Test func aShardWaitsForTheRecordsOfADisk() async throws {
@@ -99,7 +99,7 @@ extension ProcessTests {
             try await cluster.waitReady()
             for node in cluster.nodes { try await kill(node, of: cluster) }
             try start("n2")
-            try await expect(cluster, "shard 1 waits for n1", "shardkv recover --shard 1 --without n1")
+            try await expect(cluster, "shard 1: waiting for n1", "shardkv recover --shard 1 --without n1")
         }
 
         @Test func aClockIsWrong() async throws {
@@ -232,7 +232,7 @@ extension ProcessTests {
             _ = try await cluster.shell((0..<50).map { "set k\($0) \(value)" })
             try await kill("n2", of: cluster)
             try cluster.start("n2")
-            try await expect(cluster, "shard 1 has one copy left, on n1: do not stop n1")
+            try await expect(cluster, "shard 1: one copy left, on n1: do not stop n1")
         }
     }
 }

@@ -17,14 +17,15 @@ extension ProcessTests {
                 cluster = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]], starts: false)
             }
 
-            func start() throws {
-                for node in cluster.nodes {
+            /// - Parameter options: more of them, by the node's place.
+            func start(_ options: (Int) -> [String] = { _ in [] }) throws {
+                for (place, node) in cluster.nodes.enumerated() {
                     try cluster.start(
                         node,
                         options: [
                             "--tokens", tokens, "--tls-certificate", certificates.certificate(node),
                             "--tls-key", certificates.key(node), "--tls-ca", certificates.authority,
-                        ]
+                        ] + options(place)
                     )
                 }
             }
@@ -112,11 +113,42 @@ extension ProcessTests {
             }
         }
 
+        /// Tests/GRPC has the calls.
+        @Test func theGRPCPortSpeaksHTTP2InsideOfTLSAndTakesNewCertificates() async throws {
+            let secure = try await SecureCluster()
+            _ = try await secure.makeToken("web", "--allow", "read")
+            let ports = try freePorts(2)
+            try secure.start { ["--grpc-listen", "127.0.0.1:\(ports[$0])"] }
+            func connect(_ protocols: String) async throws -> Finished {
+                let options = ["-CAfile", secure.certificates.authority, "-alpn", protocols]
+                return try await RunningProcess(
+                    ["s_client", "-connect", "127.0.0.1:\(ports[0])"] + options,
+                    executable: "/usr/bin/openssl"
+                ).finish()
+            }
+            try await eventually("the server listens") {
+                try await connect("http/1.1,h2").text.contains("ALPN protocol: h2")
+            }
+            #expect(try await connect("http/1.1").errors.contains("alert no application protocol"))
+            func certificate() async throws -> Substring? {
+                try await connect("h2").text.split(separator: "-----").first { $0.hasPrefix("\nMII") }
+            }
+            let old = try #require(try await certificate())
+            try secure.certificates.make(["n1@127.0.0.1", "n2@127.0.0.1"])
+            try await eventually("the new certificate counts") {
+                let new = try await certificate()
+                return new != nil && new != old
+            }
+        }
+
         @Test func otherMachinesNeedProofs() async throws {
             let cluster = try Cluster(nodes: 1, shards: [[1]], starts: false)
             let certificates = try TestCertificates(["n1@127.0.0.1"])
             let tls = ["--tls-certificate", certificates.certificate("n1"), "--tls-key", certificates.key("n1")]
-            for options in [["--listen", "0.0.0.0:0"], ["--tls-listen", "0.0.0.0:0"] + tls] {
+            for options in [
+                ["--listen", "0.0.0.0:0"], ["--tls-listen", "0.0.0.0:0"] + tls, ["--grpc-listen", "0.0.0.0:0"],
+                ["--grpc-listen", "0.0.0.0:0"] + tls,
+            ] {
                 try cluster.start("n1", options: options)
                 let result = try await cluster.server("n1").finish()
                 #expect(result.exitCode == 2)

@@ -30,6 +30,23 @@ import Testing
         #expect(stamp(50).milliseconds == 3_000_000, "and stay there")
     }
 
+    /// It would spread from key to key, and tombstones would stay for as long.
+    @Test func aClockThatIsFarAheadTakesNoOtherAlong() {
+        let far = Version(milliseconds: VersionClock.endMilliseconds - 1, writer: 2)
+        let (first, second) = (stamp(1000, above: far), stamp(1000, above: far))
+        #expect(first > far && second > far)
+        #expect(first != second, "they may be of one key")
+        #expect(stamp(1001).milliseconds == 1001)
+    }
+
+    @Test func aClockThatWasFarAheadIsForgotten() {
+        let early = stamp(1000)
+        _ = stamp(100_000_000)
+        let late = stamp(1000)
+        #expect(late.milliseconds == 1000)
+        #expect(late != early)
+    }
+
     @Test func theWriterTellsWhetherThereIsACondition() {
         #expect(!stamp(1).isConditional)
         #expect(stamp(1, isConditional: true).isConditional)

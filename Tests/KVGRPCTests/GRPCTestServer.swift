@@ -2,6 +2,7 @@ import Foundation
 import KVCore
 import KVTransport
 import KVWire
+import Logging
 import Synchronization
 
 @testable import KVGRPC
@@ -71,19 +72,28 @@ struct EchoRouter: RequestRouter {
     }
 }
 
+/// Lets only one token in.
+final class OneTokenGuard: CallGuard {
+    func refusal(of method: Method, token: [UInt8]?, connection: UInt64, names: [String]) -> RPCError? {
+        token == Array("right".utf8) ? nil : RPCError(.unauthenticated, "no token for \(method.name)")
+    }
+}
+
 /// A server on a free port of this machine, shut down when it goes out of scope.
 final class GRPCTestServer {
     let server: GRPCServer
     let address: BoundAddress
 
-    init(_ configure: (inout GRPCServer.Configuration) -> Void = { _ in }) throws {
+    init(isGuarded: Bool = false, _ configure: (inout GRPCServer.Configuration) -> Void = { _ in }) throws {
         var configuration = GRPCServer.Configuration(
             listener: ListenerConfiguration(host: "127.0.0.1", port: 0),
             maxPayloadBytes: 8 << 20
         )
         configuration.threadCount = 2
         configure(&configuration)
-        server = GRPCServer(configuration: configuration, router: EchoRouter()) { EchoHandler($0) }
+        server = GRPCServer(configuration: configuration, router: EchoRouter(), logger: Logger(label: "test")) {
+            (EchoHandler($0), isGuarded ? OneTokenGuard() : nil)
+        }
         address = try server.start()
     }
 

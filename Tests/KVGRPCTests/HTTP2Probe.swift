@@ -147,13 +147,13 @@ final class HTTP2Probe {
     }
 
     /// The frames of a whole call, and its stream.
-    func call(_ path: String, _ payload: [UInt8]) -> (stream: UInt32, bytes: [UInt8]) {
+    func call(_ path: String, _ payload: [UInt8], _ more: [(String, String)] = []) -> (stream: UInt32, bytes: [UInt8]) {
         lastStream += lastStream == 0 ? 1 : 2
         let headers = Frame(
             type: FrameType.headers,
             flags: Self.endHeaders,
             stream: lastStream,
-            payload: Self.block(Self.callFields(path))
+            payload: Self.block(Self.callFields(path) + more)
         )
         let data = Frame(
             type: FrameType.data,
@@ -168,8 +168,8 @@ final class HTTP2Probe {
         answer(to: send("/kv.Kv/Get", GetRequest(key: Array(key.utf8)).encoded()))
     }
 
-    func send(_ path: String, _ payload: [UInt8]) -> UInt32 {
-        let call = call(path, payload)
+    func send(_ path: String, _ payload: [UInt8], _ more: [(String, String)] = []) -> UInt32 {
+        let call = call(path, payload, more)
         send(call.bytes)
         return call.stream
     }

@@ -26,9 +26,9 @@ package struct History: Sendable {
         let keys = Dictionary(grouping: operations, by: \.key)
         return keys.sorted { $0.key.lexicographicallyPrecedes($1.key) }.compactMap { key, operations in
             let shard = Int(key.withUnsafeBytes { RoutingHash.fnv1($0) } % UInt32(shardCount)) + 1
-            let losses = losses.filter { $0.shard == shard }.map(\.span)
+            let losses = losses.filter { $0.shard == shard }
             let operations = Loss.separate(operations, by: losses)
-            var checker = KeyChecker(operations, losses: losses, expiryTolerance)
+            var checker = KeyChecker(operations, losses: losses.map(\.span), expiryTolerance)
             return checker.violation()
         }
     }

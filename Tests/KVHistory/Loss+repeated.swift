@@ -1,37 +1,42 @@
 extension Loss {
     /// A write that was under way when all records were lost can take effect before that and, by its next attempt,
-    /// after it. So it counts as two writes of two values, each of which may have happened.
-    package static func separate(_ operations: [Operation], by losses: [Span]) -> [Operation] {
-        losses.sorted { $0.begin < $1.begin }.reduce(operations) { separate($0, by: $1) }
+    /// after it. So it counts as two writes of two values, each of which may have happened. So does every earlier write,
+    /// where older records were left.
+    package static func separate(_ operations: [Operation], by losses: [Loss]) -> [Operation] {
+        losses.sorted { $0.span.begin < $1.span.begin }.reduce(operations) { $1.separate($0) }
     }
 
-    private static func separate(_ operations: [Operation], by loss: Span) -> [Operation] {
+    private func separate(_ operations: [Operation]) -> [Operation] {
+        let loss = span
         var repeated: Set<[UInt8]> = []
         var separated: [Operation] = []
         for var operation in operations {
             guard case .write(let value?, let condition) = operation.action, operation.outcome != .failed,
-                !operation.span.precedes(loss), !loss.precedes(operation.span)
+                leavesOlder || !operation.span.precedes(loss), !loss.precedes(operation.span)
             else {
                 separated.append(operation)
                 continue
             }
             repeated.insert(value)
-            operation.outcome = .unknown
+            if !operation.span.precedes(loss) { operation.outcome = .unknown }
             separated.append(operation)
-            operation.action = .write(again(value), condition)
+            operation.outcome = .unknown
+            // It may have expired since the first time.
+            operation.ttlMilliseconds = min(1, operation.ttlMilliseconds)
+            operation.action = .write(Self.again(value, after: loss), condition)
             operation.span.begin = max(operation.span.begin, loss.begin)
             separated.append(operation)
         }
         if repeated.isEmpty { return operations }
         return separated.compactMap { operation in
             guard case .read(let value?) = operation.action, repeated.contains(value) else {
-                return expecting(again: repeated, operation, after: loss)
+                return Self.expecting(again: repeated, operation, after: loss)
             }
             if operation.span.precedes(loss) { return operation }
             // Of one that saw it meanwhile nobody can tell which it was.
             guard loss.precedes(operation.span) else { return nil }
             var operation = operation
-            operation.action = .read(again(value))
+            operation.action = .read(Self.again(value, after: loss))
             return operation
         }
     }
@@ -41,9 +46,12 @@ extension Loss {
             loss.precedes(operation.span)
         else { return operation }
         var operation = operation
-        operation.action = .write(value, .value(again(expected)))
+        operation.action = .write(value, .value(again(expected, after: loss)))
         return operation
     }
 
-    private static func again(_ value: [UInt8]) -> [UInt8] { value + Array(" again".utf8) }
+    /// A write can be under way at several losses: each repetition has a value of its own.
+    private static func again(_ value: [UInt8], after loss: Span) -> [UInt8] {
+        value + Array(" again after \(loss.begin)".utf8)
+    }
 }

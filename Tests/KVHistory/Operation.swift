@@ -53,9 +53,12 @@ package struct Loss: Sendable, Hashable {
     package var shard: Int
     /// From when the records may have been gone until the shard served again.
     package var span: Span
+    /// It went on with older records: each key has one of its earlier values, or none.
+    package var leavesOlder: Bool
 
-    package init(shard: Int, span: Span) {
+    package init(shard: Int, span: Span, leavesOlder: Bool = false) {
         self.shard = shard
         self.span = span
+        self.leavesOlder = leavesOlder
     }
 }

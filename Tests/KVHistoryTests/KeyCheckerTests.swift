@@ -19,7 +19,7 @@ import Testing
         for seed in 0..<20_000 as Range<UInt64> {
             let drawn = RandomOperations(seed: seed)
             let hasOrder = PlainSearch(
-                Loss.separate(drawn.operations, by: drawn.losses),
+                Loss.separate(drawn.operations, by: drawn.losses.map { Loss(shard: 1, span: $0) }),
                 losses: drawn.losses
             ).hasOrder
             bad += hasOrder ? 0 : 1

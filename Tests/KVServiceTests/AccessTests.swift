@@ -167,6 +167,30 @@ struct AccessTests {
         }
     }
 
+    /// As they come by gRPC, from many callers on one connection.
+    @Test func callsThatBringTheirProofAreJudgedEachByItsOwn() throws {
+        let (reader, operatorToken) = (AccessToken.random(), AccessToken.random())
+        let server = Server()
+        let rules = AccessRules(try AccessList("web read \(reader.digest)\nops administer \(operatorToken.digest)"))
+        let callGuard = TokenGuard(server.handler, rules: rules)
+        func code(_ method: Method, _ token: AccessToken? = nil, names: [String] = []) -> StatusCode? {
+            let token = token.map { Array($0.text.utf8) }
+            return callGuard.refusal(of: method, token: token, connection: 7, names: names)?.code
+        }
+        #expect(code(.get, reader) == nil)
+        #expect(code(.set, reader) == .permissionDenied)
+        #expect(code(.recover, operatorToken) == nil)
+        for method in [Method.get, .set, .recover, .getStatus] { #expect(code(method) == .unauthenticated) }
+        #expect(code(.recover, reader) == .permissionDenied)
+        #expect(code(.get, names: ["web"]) == .unauthenticated)
+        rules.replace(with: try AccessList("web read certificate"))
+        #expect(code(.get, names: ["web"]) == nil)
+        // What a call shows itself counts for it.
+        #expect(code(.get, reader, names: ["web"]) == .unauthenticated)
+        server.handler.identified(connection: 7, names: ["n1"])
+        #expect(code(.set) == nil)
+    }
+
     @Test func aNodesCertificateProvesMembership() throws {
         let guarded = try GuardedServer("web read certificate")
         guarded.handler.identified(connection: 7, names: ["web"])

@@ -94,6 +94,21 @@ import Testing
 
     // MARK: Time
 
+    /// Its server stamps the next write of the key above it, and no write of another key.
+    @Test func aVersionFromTheFutureConcernsItsKeyOnly() throws {
+        let server = Server()
+        let (key, other) = (server.key(), server.key("other"))
+        let future = Version(milliseconds: TimeToLive.latest, writer: 2)
+        _ = try server.call(SetRequest(key: key, value: [1], version: future))
+        for number in 2...3 as ClosedRange<UInt8> {
+            _ = try server.call(SetRequest(key: key, value: [number]))
+            #expect(try server.call(GetRequest(key: key)).value == [number])
+        }
+        _ = try server.call(SetRequest(key: other, value: [1]))
+        let found = try server.call(GetRequest(key: other, withMetadata: true))
+        #expect(found.version.milliseconds == server.now)
+    }
+
     @Test func timeToLiveEndsAndIsRoundedUp() throws {
         let server = Server()
         let key = server.key()

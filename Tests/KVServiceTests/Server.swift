@@ -18,6 +18,8 @@ final class Server {
     /// Of the last answer to a request that was not short.
     private(set) var steps = 0
     private var connection: ServerConnection
+    /// Requests that are to be answered later.
+    var owedCount: Int { connection.owedCount }
 
     let world = World()
 

@@ -68,6 +68,7 @@ struct MessageTests {
                         withVersion: ttl > 0
                     )
                     message.isDurable = ttl == 0
+                    message.inDoubtMilliseconds = ttl == 0 ? .max : 0
                     let bytes = message.encoded()
                     #expect(bytes.count <= message.maxEncodedBytes)
                     let copy = try SetRequest(decoding: bytes)
@@ -80,6 +81,7 @@ struct MessageTests {
                     #expect(copy.condition == message.condition)
                     #expect(copy.withVersion == message.withVersion)
                     #expect(copy.isDurable == message.isDurable)
+                    #expect(copy.inDoubtMilliseconds == message.inDoubtMilliseconds)
                 }
             }
         }
@@ -153,7 +155,8 @@ struct MessageTests {
                 isDraining: true,
                 cluster: "0123",
                 registry: "etcd",
-                problems: ["", "one"]
+                problems: ["", "one"],
+                notices: ["another"]
             )
         )
     }

@@ -89,6 +89,7 @@ enum VectorMessages {
             withVersion: fields.flag("with_version")
         )
         request.isDurable = fields.flag("durable")
+        request.inDoubtMilliseconds = fields.number("in_doubt_ms")
         return request
     }
 
@@ -100,6 +101,7 @@ enum VectorMessages {
             condition: fields.condition
         )
         request.isDurable = fields.flag("durable")
+        request.inDoubtMilliseconds = fields.number("in_doubt_ms")
         return request
     }
 
@@ -195,7 +197,8 @@ enum VectorMessages {
             isDraining: fields.flag("draining"),
             cluster: fields.text("cluster"),
             registry: fields.text("registry"),
-            problems: fields.texts("problems")
+            problems: fields.texts("problems"),
+            notices: fields.texts("notices")
         )
     }
 }

@@ -58,6 +58,8 @@ import Testing
     /// "Missing value" would be no help.
     @Test(arguments: [
         (["stress", "--ttl", "-1s"], "--ttl must not be negative"),
+        (["incr", "k", "-x"], "Unknown option '-x'"), (["incr", "k", "x"], "not a whole number"),
+        (["incr", "k", "1", "2"], "Unexpected argument '2'"),
         (["stress", "--value-bytes", "2GiB"], "must be at most 1GiB"),
         (["set", "k", "two", "words"], "quote a value that has spaces"),
         (["set", "k", "v", "--tiemout", "5s"], "Did you mean '--timeout'?"),
@@ -85,6 +87,13 @@ import Testing
             let message = RootCommand.message(for: error)
             #expect(message.contains(expected), "\(message)")
         }
+    }
+
+    @Test func incrTakesAnyNumber() throws {
+        #expect(try parse(IncrementCommand.self, "incr", "k").amount == 1)
+        #expect(try parse(IncrementCommand.self, "incr", "k", "-3", "--timeout", "2s").amount == -3)
+        #expect(try parse(IncrementCommand.self, "incr", "k", "--", "-3").amount == -3)
+        #expect(try parse(IncrementCommand.self, "incr", "k", "\(Int64.min)").amount == .min)
     }
 
     @Test func contentsTakesAShardAmongOptions() throws {

@@ -106,21 +106,22 @@ import Testing
 
     @Test func whatAllNodesSayIsNamedOnce() {
         let lines = ClusterStatus.united([
-            ["shard 1, 4 waits for n3: recover --shard SHARD --without n3", "the clock of n2 differs"],
-            ["shard 4, 2 waits for n3: recover --shard SHARD --without n3"],
+            ["shards 1, 4: waiting for n3: recover --shard SHARD --without n3", "the clock of n2 differs"],
+            ["shards 2, 4: waiting for n3: recover --shard SHARD --without n3"],
             ["the clock of n2 differs", "the disk of n3 is full"],
         ])
         #expect(
             lines == [
-                "shard 1, 2, 4 waits for n3: recover --shard 1 --without n3", "the clock of n2 differs",
+                "shards 1, 2, 4: waiting for n3: recover --shard 1 --without n3", "the clock of n2 differs",
                 "the disk of n3 is full",
             ]
         )
     }
 
     @Test func ofManyShardsTheFirstAreNamed() {
-        #expect(ClusterStatus.list(Array(1...9)) == "shard 1, 2, 3, 4, 5, 6, 7, 8, 9")
-        #expect(ClusterStatus.list(Array(1...10)) == "shard 1, 2, 3, 4, 5, 6, 7, 8 and 2 more")
+        #expect([3].listedShards == "shard 3")
+        #expect((1...9).listedShards == "shards 1, 2, 3, 4, 5, 6, 7, 8, 9")
+        #expect((1...10).listedShards == "shards 1, 2, 3, 4, 5, 6, 7, 8 and 2 more")
     }
 
     @Test func replicasDifferIfTheyStayAsTheyAre() throws {

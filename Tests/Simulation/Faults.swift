@@ -212,8 +212,8 @@ final class Faults {
         let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
         cluster.recoveries.insert(shard)
         cluster.send(request, from: name, to: name, timeoutMilliseconds: 1000) { [cluster] result in
-            // Without an answer it may take effect later.
-            if (try? result.get()) != nil { cluster.recoveries.remove(shard) }
+            // It takes effect later, perhaps also without an answer.
+            if let response = try? result.get(), !response.applies { cluster.recoveries.remove(shard) }
             cluster.log("recover shard \(shard) without \(node): \(result)")
         }
     }

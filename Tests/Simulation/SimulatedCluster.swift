@@ -55,7 +55,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     private var ends: [UInt64: UInt64] = [:]
     package private(set) var losses: [Loss] = []
     /// Shards that an operator may have given up.
-    var recoveries: Set<Int> = []
+    package var recoveries: Set<Int> = []
     package private(set) var viewCount = 0
     /// What must not happen whatever becomes of the machines.
     package private(set) var faults: [String] = []
@@ -181,6 +181,10 @@ package final class SimulatedCluster: @unchecked Sendable {
                 return after(100) { if self.processes[name] == nil { self.start(name) } }
             }
         }
+        if let found = data?.found {
+            let counts = found.liveCounts.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value)" }
+            log("\(name) finds live records by shard [\(counts.joined(separator: ", "))], \(found.disk)")
+        }
         let process = SimulatedProcess(
             name: name,
             number: number,
@@ -271,13 +275,17 @@ package final class SimulatedCluster: @unchecked Sendable {
         viewCount += 1
         log("shard \(shard): view \(view.number) of \(names(view.members)), joining \(names(view.joining))")
         guard view.began == view.number, let old, !old.members.isEmpty else { return }
-        if hasDisks, recoveries.remove(shard) == nil {
+        let leavesOlder = !view.recovering.isEmpty
+        // The first one that merged them may have ended before it had all.
+        let isAgain = leavesOlder && old.recovering.contains(where: \.isOutdated)
+        if hasDisks, !isAgain, recoveries.remove(shard) == nil {
             return faults.append("shard \(shard) began empty though its records were on disks")
         }
         let ends = old.members.map { self.ends[$0.process] }
         let living = zip(old.members, ends).filter { $0.1 == nil }.map(\.0.node)
         if !living.isEmpty { faults.append("shard \(shard) began empty though \(living) had it") }
-        losses.append(Loss(shard: shard, span: Span(ends.compactMap { $0 }.max() ?? 0, instant())))
+        let span = Span(ends.compactMap { $0 }.max() ?? 0, instant())
+        losses.append(Loss(shard: shard, span: span, leavesOlder: leavesOlder))
     }
 
     private func names(_ replicas: [ShardView.Replica]) -> String {

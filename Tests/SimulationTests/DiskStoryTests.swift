@@ -1,4 +1,5 @@
 import KVService
+import KVWire
 import Simulation
 import Testing
 
@@ -102,8 +103,70 @@ import Testing
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
         #expect(cluster.get("key", on: "n1") == "nothing")
         let isTold = cluster.reports.contains {
-            if case .beganEmpty(_, let lost) = $0.event { !lost.isEmpty } else { false }
+            if case .lost(_, let loss) = $0.event { loss.disks.isEmpty } else { false }
         }
         #expect(isTold == ablations.isEmpty, story(cluster))
+    }
+
+    /// A node that joins while another one merges the disks must leave it its own.
+    @Test func whoeverMergesTheDisksGetsAllOfThem() throws {
+        let (cluster, map) = try makeCluster([["n1", "n2", "n3"]]) { $0.hasDisks = true }
+        cluster.crash("n3")
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+        cluster.cutPower(["n1", "n2"])
+        restart(cluster, ["n2", "n3"])
+        cluster.run(milliseconds: 5000)
+        #expect(cluster.recover(1, without: "n1", on: "n3").contains("goes on with the disk of n2"))
+        #expect(cluster.run(atMost: 10_000) { cluster.get("key", on: "n3") == "value" }, story(cluster))
+        cluster.start("n1")
+        #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
+        #expect(cluster.get("key", on: "n1") == "value", story(cluster))
+    }
+
+    /// R10: where nobody has all records, older ones are better than none.
+    @Test func anOlderDiskIsBetterThanNone() throws {
+        let (cluster, map) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) { $0.hasDisks = true }
+        #expect(cluster.set("old", "value", on: "n1") == "done")
+        cluster.crash("n1")
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.set("new", "value", on: "n2") == "done")
+        cluster.crash("n2")
+        cluster.start("n1")
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.get("old", on: "n1") != "value", "it waits for n2")
+        #expect(cluster.recover(1, without: "n2", on: "n1").contains("OLDER ones, from the disk of n1"))
+        #expect(cluster.run(atMost: 10_000) { cluster.get("old", on: "n1") == "value" }, story(cluster))
+        #expect(cluster.get("new", on: "n1") == "nothing")
+        #expect(
+            cluster.reports.contains {
+                if case .lost([1], let loss) = $0.event { loss.nodes == ["n2"] && loss.disks == ["n1"] } else { false }
+            }
+        )
+        cluster.replaceDisk("n2")
+        cluster.start("n2")
+        #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
+        #expect(cluster.get("old", on: "n2") == "value")
+    }
+
+    /// What a joining node has copied, and the rest of its own disk, are all that is left.
+    @Test(arguments: 1...20) func aJoiningNodeGoesOnWithItsDisk(round: Int) throws {
+        let (cluster, _) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) { $0.hasDisks = true }
+        for number in 0..<200 { #expect(cluster.set("k\(number)", "old", on: "n1") == "done") }
+        cluster.run(milliseconds: 30_000)
+        cluster.crash("n1")
+        cluster.run(milliseconds: 3000)
+        for number in 0..<100 { #expect(cluster.set("k\(number)", "new", on: "n2") == "done") }
+        cluster.start("n1")
+        cluster.run(milliseconds: UInt64(10 * round))
+        let isBack = cluster.processes["n1"]?.node.state(of: 1) == .serving
+        cluster.crash("n2")
+        cluster.run(milliseconds: 5000)
+        if !isBack { _ = cluster.recover(1, without: "n2", on: "n1") }
+        #expect(cluster.run(atMost: 20_000) { cluster.get("k150", on: "n1") == "old" }, story(cluster))
+        for number in 0..<100 {
+            let value = cluster.get("k\(number)", on: "n1")
+            #expect(value == "new" || !isBack && value == "old", story(cluster))
+        }
     }
 }

@@ -67,4 +67,20 @@ extension SimulatedCluster {
         _ = run(atMost: 4000) { outcome != nil }
         return outcome ?? "no answer"
     }
+
+    /// `shardkv recover --yes`.
+    /// - Returns: what it says.
+    func recover(_ shard: Int, without node: String, on name: String) -> String {
+        var outcome: String?
+        let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
+        recoveries.insert(shard)
+        send(request, from: name, to: name, timeoutMilliseconds: 1000) { result in
+            switch result {
+            case .success(let response): outcome = response.text
+            case .failure(let error): outcome = "\(error)"
+            }
+        }
+        _ = run(atMost: 2000) { outcome != nil }
+        return outcome ?? "no answer"
+    }
 }

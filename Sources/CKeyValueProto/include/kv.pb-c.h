@@ -182,10 +182,15 @@ struct  Kv__SetRequest
    * Answer only when the record is on the disks of all replicas.
    */
   protobuf_c_boolean durable;
+  /*
+   * Where an earlier attempt may have been executed: how long ago the call began; 0 = there was none. It lets the
+   * primary tell a write that was overwritten meanwhile from one that has not happened.
+   */
+  uint32_t in_doubt_ms;
 };
 #define KV__SET_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__set_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0 }
 
 
 struct  Kv__SetResponse
@@ -219,10 +224,14 @@ struct  Kv__DeleteRequest
   uint64_t if_version_time;
   uint64_t if_version_writer;
   protobuf_c_boolean durable;
+  /*
+   * As in SetRequest.
+   */
+  uint32_t in_doubt_ms;
 };
 #define KV__DELETE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__delete_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, 0, 0, 0 }
+    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0 }
 
 
 struct  Kv__DeleteResponse
@@ -340,10 +349,15 @@ struct  Kv__GetStatusResponse
   size_t n_problems;
   char **problems;
   Kv__ConnectionUsage *connections;
+  /*
+   * What has happened in the last day, and keeps nobody from anything now: records that were lost.
+   */
+  size_t n_notices;
+  char **notices;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL, 0,NULL }
 
 
 /*

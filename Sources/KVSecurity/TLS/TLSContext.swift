@@ -81,6 +81,7 @@ package final class TLSContext: Sendable {
             if files.authorities == nil { SSL_CTX_set_default_verify_paths(pointer) }
             SSL_CTX_set_verify(pointer, SSL_VERIFY_PEER, nil)
         case .server(let needsCertificate):
+            openssl_choose_protocols(pointer)
             guard let authorities = files.authorities else { return }
             SSL_CTX_set_client_CA_list(pointer, SSL_load_client_CA_file(authorities))
             let must = needsCertificate ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0

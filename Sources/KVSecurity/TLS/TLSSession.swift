@@ -17,8 +17,10 @@ package struct TLSSession: ~Copyable {
     /// At most so many bytes were received and not given out.
     package private(set) var heldBytes = 0
 
-    /// - Parameter expectedName: the DNS name or IP address that a server's certificate must be for.
-    package init(_ context: TLSContext, expectedName: String? = nil) {
+    /// - Parameters:
+    ///   - expectedName: the DNS name or IP address that a server's certificate must be for.
+    ///   - isHTTP2: a server agrees with clients that ask for it to speak HTTP/2, and nothing else.
+    package init(_ context: TLSContext, expectedName: String? = nil, isHTTP2: Bool = false) {
         exchange = .allocate(capacity: 1)
         exchange.initialize(to: TLSExchange())
         self.expectedName = expectedName
@@ -27,6 +29,7 @@ package struct TLSSession: ~Copyable {
         }
         self.session = session
         SSL_set_bio(session, bio, bio)
+        if isHTTP2 { openssl_mark_http2(session) }
         guard context.role == .client else {
             SSL_set_accept_state(session)
             return

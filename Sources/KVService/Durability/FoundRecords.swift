@@ -13,6 +13,9 @@ package struct FoundRecords: Sendable {
     /// The greatest `Version.time` of all records.
     let time: UInt64
 
+    /// Live records by shard.
+    package var liveCounts: [Int: Int] { stores.mapValues { $0.statistics.liveCount } }
+
     /// As the node registers it.
     package var disk: NodeRegistration.Disk { .init(incarnation: incarnation, isWhole: isWhole) }
 

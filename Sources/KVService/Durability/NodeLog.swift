@@ -31,6 +31,8 @@ final class NodeLog: Sendable {
         var flushCount = 0
         /// What the disk held, by shard, until the shard's view says what becomes of it.
         var found: [Int: ShardStore]
+        /// Shards of which it held something that is not here any more.
+        var taken: Set<Int> = []
         /// Shards of which the disk has records that count no more, and the checkpoint that leaves them out.
         var outdated: [Int: Int] = [:]
         /// The checkpoints that have begun.
@@ -136,7 +138,14 @@ final class NodeLog: Sendable {
 
     func found(_ shard: Int) -> ShardStore? { state.withLock { $0.found[shard] } }
 
-    func removeFound(_ shard: Int) { state.withLock { _ = $0.found.removeValue(forKey: shard) } }
+    func removeFound(_ shard: Int) {
+        state.withLock { state in
+            if state.found.removeValue(forKey: shard) != nil { state.taken.insert(shard) }
+        }
+    }
+
+    /// What the disk held of the shard has become a replica, or is forgotten.
+    func isTaken(_ shard: Int) -> Bool { state.withLock { $0.taken.contains(shard) } }
 
     var hasFound: Bool { state.withLock { !$0.found.isEmpty } }
 

@@ -11,6 +11,8 @@ struct CarriedWrite: Sendable {
     let isDelete: Bool
     /// By this node's clock; 0 = never.
     let expiresAt: UInt64
+    /// When its call began, as far as it is known.
+    let began: UInt64
     /// When its client stops waiting.
     let deadline: UInt64
     let address: ReplyAddress
@@ -30,6 +32,7 @@ extension Node {
         }
         var write = write
         write.request.view = view.number
+        if write.isInDoubt { write.request.inDoubtMilliseconds = UInt32(clamping: max(1, now - write.began)) }
         if write.expiresAt > 0 {
             write.request.ttlMilliseconds = TimeToLive.remainingMilliseconds(deadline: write.expiresAt, now: now)
         }
@@ -43,6 +46,7 @@ extension Node {
                 condition: write.request.condition
             )
             request.isDurable = write.request.isDurable
+            request.inDoubtMilliseconds = write.request.inDoubtMilliseconds
             surroundings.send(request, to: primary.node, timeoutMilliseconds: timeout) { self.carried(sent, $0) }
         } else {
             surroundings.send(write.request, to: primary.node, timeoutMilliseconds: timeout) { self.carried(sent, $0) }

@@ -2,6 +2,8 @@
 package enum Ablation: String, Sendable, CaseIterable {
     /// R2: a replica stores whatever view a record is meant for.
     case oneView = "one-view"
+    /// R4: any newer record counts as one that came after the call of a retried write began.
+    case reign
     /// R5: a member answers with records that not all replicas have.
     case committed
     /// R6: a new primary decides before it has asked the others.

@@ -8,6 +8,7 @@ import Synchronization
 /// committed when it becomes the primary (R6).
 extension Node {
     private static let timeoutMilliseconds: UInt32 = 5000
+    private static let sliceBudget = 300_000
 
     /// The store that a copy fills, by its number: a later one gets nothing of it.
     private struct Target {
@@ -53,6 +54,7 @@ extension Node {
     }
 
     func gather(_ shard: Int, view: UInt64, from name: String, isOfDisk: Bool) {
+        if name == self.name { return mergeFound(shard, view: view) }
         let target = Target(shard: shard, generation: generation(of: shard))
         @Sendable func askPage(_ token: [UInt8]) {
             let page = CopyPage(
@@ -73,6 +75,30 @@ extension Node {
             }
         }
         askPage([])
+    }
+
+    /// What is left of this node's own disk, where the replica did not begin with it.
+    private func mergeFound(_ shard: Int, view: UInt64, from cursor: ScanCursor = .start) {
+        var response = CopyResponse(records: [])
+        var next: ScanCursor?
+        let target = Target(shard: shard, generation: generation(of: shard))
+        let found = log?.found(shard)
+        if let found {
+            next = found.scan(from: cursor, maxBytes: copyOptions.pageBytes, budget: Self.sliceBudget) {
+                response.records.append(Record($0, now: surroundings.now))
+                return true
+            }
+            response.droppedTime = found.droppedTime
+        }
+        let isDone: Bool = if case .success = take(.success(response), into: target) { true } else { false }
+        if let next, isDone {
+            return surroundings.after(milliseconds: 1) { self.mergeFound(shard, view: view, from: next) }
+        }
+        if isDone, let found {
+            log?.removeFound(shard)
+            reclamation.retire(found)
+        }
+        whenKept(shard) { self.step(.gathered(shard: shard, view: view, node: self.name, isDone: isDone)) }
     }
 
     /// Merges a page: the greatest version of each key stays.

@@ -19,6 +19,8 @@ struct Replica: Sendable {
     /// It has everything that was acknowledged before it joined.
     var isComplete = false
     var memberSince: UInt64 = 0
+    /// It began with what the node's disk held.
+    var isFromDisk = false
     /// What the node's disk held of the shard is gone, or has become a replica.
     var hasForgottenDisk = false
     /// A copy from another replica is under way.

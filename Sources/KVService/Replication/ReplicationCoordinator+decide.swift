@@ -55,21 +55,23 @@ extension ReplicationCoordinator {
 
     private func decideAfterLoss(_ view: ShardView, _ replica: Replica, _ wanted: [String]) -> Decision {
         guard wanted.contains(node), let registration = registrations[node] else { return .stay }
+        // What it has copied counts, with the rest of what is on its disk.
+        if replica.isCopying { return .wait }
         let joiner = view.joiner(node).flatMap { $0.joined == replica.joined ? $0 : nil }
         let hasOtherJoiner = view.joining.contains { $0.node != node && !isOver($0) && isInContact($0.node) }
         let isEarly = now < max(replica.learnedAt, startedAt) + 2 * times.lease
         if joiner == nil && hasOtherJoiner && isEarly { return .wait }
         let number = view.number + 1
         let disks = disks(of: view, replica)
-        if disks.isEmpty {
+        guard disks.allSatisfy({ isBack($0) }) else { return .wait }
+        // What a disk lacks may be the tombstones of what it has.
+        let whole = disks.filter { registrations[$0.node]?.node.disk?.isWhole == true }
+        let sources = disks.isEmpty ? olderDisks(of: replica.shard) : whole.isEmpty ? disks : whole
+        if sources.isEmpty {
             // What a joining replica has copied is all that is left.
             if let joiner { return .change(ShardView(number: number, members: [joiner], began: number)) }
             return .change(emptyView(after: view, wanted))
         }
-        guard disks.allSatisfy({ isBack($0) }) else { return .wait }
-        // What a disk lacks may be the tombstones of what it has.
-        let whole = disks.filter { registrations[$0.node]?.node.disk?.isWhole == true }
-        let sources = whole.isEmpty ? disks : whole
         // A node that has a part of it copies less.
         let best = wanted.first { name in sources.contains { $0.node == name } }
         if joiner == nil, let best, best != node, isEarly { return .wait }
@@ -79,7 +81,8 @@ extension ReplicationCoordinator {
             process: registration.node.process,
             joined: number
         )
-        return .change(ShardView(number: number, members: [joiner ?? mine], recovering: sources, began: view.began))
+        let began = sources.contains(where: \.isOutdated) ? number : view.began
+        return .change(ShardView(number: number, members: [joiner ?? mine], recovering: sources, began: began))
     }
 
     /// The replicas that had every acknowledged write, and left a disk. A primary that still merges those of others
@@ -87,6 +90,17 @@ extension ReplicationCoordinator {
     func disks(of view: ShardView, _ replica: Replica) -> [ShardView.Replica] {
         (view.recovering.isEmpty ? view.members : view.recovering).filter {
             isOnDisk($0) && !replica.givenUp.contains($0.node)
+        }
+    }
+
+    /// Disks of nodes that had left the shard before it was lost: better than nothing.
+    func olderDisks(of shard: Int) -> [ShardView.Replica] {
+        (map?.members(of: shard) ?? []).compactMap { name in
+            guard name == node || isInContact(name), let registration = registrations[name],
+                let disk = registration.node.disk, disk.incarnation > 0,
+                name != node || !replicas[shard - 1].hasForgottenDisk
+            else { return nil }
+            return .init(node: name, incarnation: disk.incarnation, process: registration.node.process, joined: 0)
         }
     }
 
@@ -231,7 +245,7 @@ extension ReplicationCoordinator {
     // MARK: What is known of other nodes
 
     /// A newer process has taken its place.
-    private func isOver(_ replica: ShardView.Replica) -> Bool {
+    func isOver(_ replica: ShardView.Replica) -> Bool {
         ended.contains(replica.process) || registrations[replica.node]?.incarnation ?? 0 > replica.incarnation
     }
 

@@ -34,7 +34,7 @@ extension ReplicationCoordinator {
         }
         let replica = replicas[request.shard - 1]
         guard let view = replica.view, let member = view.member(request.node) else {
-            return no("\(request.node) has no copy of shard \(request.shard) that anybody waits for; nothing to do")
+            return no("shard \(request.shard) does not wait for \(request.node); nothing to do")
         }
         if isInContact(member.node) || member.node == node {
             return no("\(member.node) is there and answers; nothing to do")
@@ -43,15 +43,25 @@ extension ReplicationCoordinator {
             return no("no other node is to have shard \(request.shard): give it one in the shard map first")
         }
         let others = view.members.filter { $0.node != request.node }
-        let isLast = others.allSatisfy { other in
-            replica.givenUp.contains(other.node)
-                || ended.contains(other.process) && !hasDisk(other.node)
+            .filter { !replica.givenUp.contains($0.node) && (!ended.contains($0.process) || hasDisk($0.node)) }
+        return RecoverResponse(text: consequence(of: request, others), applies: true)
+    }
+
+    /// - Parameter others: who else has all records.
+    private func consequence(of request: RecoverRequest, _ others: [ShardView.Replica]) -> String {
+        let shard = "shard \(request.shard)"
+        if others.contains(where: { isInContact($0.node) && !isOver($0) }) {
+            return "\(shard) goes on with \(others.map(\.node).listed); nothing is lost"
         }
-        return RecoverResponse(
-            text: isLast
-                ? "no other node has a copy of shard \(request.shard): it begins EMPTY, and all of its records are lost"
-                : "shard \(request.shard) goes on with \(others.map(\.node).joined(separator: ", ")); nothing is lost",
-            applies: true
-        )
+        if !others.isEmpty {
+            return "\(shard) goes on with the disk of \(others.map(\.node).listed): what was written in the last "
+                + "second before its end may be lost"
+        }
+        let older = olderDisks(of: request.shard).map(\.node)
+        if older.isEmpty {
+            return "no other node has a copy of \(shard): it begins EMPTY, and all of its records are lost"
+        }
+        return "no other node has all records of \(shard): it goes on with OLDER ones, from the disk of "
+            + "\(older.listed), and what was written later is lost"
     }
 }

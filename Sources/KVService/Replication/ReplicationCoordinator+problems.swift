@@ -4,13 +4,13 @@ import KVWire
 /// What is wrong, in words, with the command that helps.
 ///
 /// All nodes say the same of one thing, so that the cluster's status names it once. A line about shards begins with
-/// their numbers, `shard 1, 4 …`: the status unites those of all nodes, and puts the first number in the place of
+/// their numbers, `shards 1, 4: …`: the status unites those of all nodes, and puts the first number in the place of
 /// `SHARD`.
 extension ReplicationCoordinator {
-    /// Shards that began empty at one time, because all that had them had lost their records (R10).
+    /// Shards that lost their records at one time.
     struct Loss: Sendable {
         var shards: [Int]
-        let nodes: [String]
+        let loss: RecordLoss
         /// Milliseconds since 1970.
         let wall: UInt64
     }
@@ -22,25 +22,29 @@ extension ReplicationCoordinator {
     /// A clock that is further off is worth a word.
     static let clockMilliseconds: Int64 = 2000
 
-    mutating func noteLoss(of shard: Int, nodes: [String]) {
+    mutating func note(_ loss: RecordLoss, of shard: Int) {
         losses.removeAll { wall > $0.wall + Self.lossMilliseconds }
-        let nodes = nodes.sorted()
-        if let last = losses.indices.last, losses[last].nodes == nodes,
+        if let last = losses.indices.last, losses[last].loss == loss,
             wall < losses[last].wall + Self.sameLossMilliseconds
         {
             losses[last].shards.append(shard)
         } else {
-            losses.append(Loss(shards: [shard], nodes: nodes, wall: wall))
+            losses.append(Loss(shards: [shard], loss: loss, wall: wall))
+        }
+    }
+
+    /// What is over, and worth a word for a day.
+    var notices: [String] {
+        losses.filter { wall <= $0.wall + Self.lossMilliseconds }.map { loss in
+            let isAvoidable = loss.loss.disks.isEmpty && !loss.loss.nodes.contains(where: hasDisk)
+            return "\(Self.list(loss.shards)): \(loss.loss.text)"
+                + (isAvoidable ? "; servers with --data-dir keep them on disks" : "")
         }
     }
 
     /// The worst first.
     var problems: [String] {
-        var problems = losses.filter { wall <= $0.wall + Self.lossMilliseconds }.map { loss in
-            "\(Self.list(loss.shards)) began empty: the records were lost with the memory of "
-                + "\(loss.nodes.joined(separator: ", ")); write them again, and keep them on disks: --data-dir"
-        }
-        problems += waitingProblems
+        var problems = waitingProblems
         if isReplaced { problems.append("another process runs as \(node): end one of the two") }
         let others = peers.filter { map?.nodes[$0.name] != nil }
         for peer in others where peer.isReported {
@@ -59,8 +63,9 @@ extension ReplicationCoordinator {
             shards[awaited, default: []].append(replica.shard)
         }
         return shards.sorted { $0.value[0] < $1.value[0] }.map { names, numbers in
-            "\(Self.list(numbers)) waits for \(names.joined(separator: ", ")), which has its records: start \(names[0]), "
-                + "or give its copy up: shardkv recover --shard SHARD --without \(names[0])"
+            "\(Self.list(numbers)): waiting for \(names.listed), which alone \(names.count == 1 ? "has" : "have") all "
+                + "records: start \(names.listed), or give a copy up: "
+                + "shardkv recover --shard SHARD --without \(names[0])"
         }
     }
 
@@ -81,8 +86,9 @@ extension ReplicationCoordinator {
         return wrong.sorted().map { "the clock of \($0) differs from the other nodes' \(limit): set it (NTP)" }
     }
 
+    /// All of them: the status unites such lists.
     private static func list(_ shards: [Int]) -> String {
-        "shard \(shards.sorted().map(String.init).joined(separator: ", "))"
+        "shard\(shards.count == 1 ? "" : "s") \(shards.sorted().map(String.init).joined(separator: ", "))"
     }
 }
 

@@ -39,7 +39,7 @@ struct ReplicationCoordinator: Sendable {
     var losses: [Loss] = []
     /// Shards of this step that the others went on with alone, and those that began empty by who had lost them.
     private var dropped: [Int] = []
-    private var emptied: [[String]: [Int]] = [:]
+    private var lost: [RecordLoss: [Int]] = [:]
 
     /// The number of the last change of a view.
     private(set) var changeCount: UInt64 = 0
@@ -251,7 +251,7 @@ struct ReplicationCoordinator: Sendable {
         change(shard) { [ablations] replica in
             // R6: it decides nothing before it knows what the others have taken.
             if isNowPrimary && !wasPrimary {
-                replica.isReady = view.began == view.number || ablations.contains(.gather)
+                replica.isReady = view.began == view.number && view.recovering.isEmpty || ablations.contains(.gather)
                 replica.gathered = []
                 replica.gathering = []
                 replica.gatherAt = 0
@@ -270,8 +270,9 @@ struct ReplicationCoordinator: Sendable {
             actions.append(.drop(shard))
             published[shard - 1] = nil
         }
+        // One that joins leaves its disk to the primary, which merges it.
+        let isFromDisk = view.member(node) != nil && view.recovering.contains { $0.node == node }
         if joined > 0 {
-            let isFromDisk = view.recovering.contains { $0.node == node }
             let isAfterLoss = view.began == joined && old.view?.members.isEmpty == false
             actions.append(.host(shard, fromDisk: isFromDisk, afterLoss: isAfterLoss))
         }
@@ -281,6 +282,7 @@ struct ReplicationCoordinator: Sendable {
             next.view = old.view
             next.hasForgottenDisk = old.hasForgottenDisk
             next.joined = joined
+            next.isFromDisk = isFromDisk
             // Where the shard began empty there is nothing to copy.
             next.isComplete = joined > 0 && view.began == joined
             if joined == 0 && old.joined > 0 {
@@ -299,8 +301,9 @@ struct ReplicationCoordinator: Sendable {
         let isMember = joined > 0 && view.member(node) != nil
         let wasReplica = old?.replica(node)?.incarnation == incarnation
         if isMember, view.began == view.number, let lost = old?.members, !lost.isEmpty {
-            if isPrimary(replicas[shard - 1]) { noteLoss(of: shard, nodes: lost.map(\.node)) }
-            emptied[lost.map(\.node).sorted(), default: []].append(shard)
+            let loss = RecordLoss(nodes: lost.map(\.node).sorted(), disks: view.recovering.map(\.node).sorted())
+            if isPrimary(replicas[shard - 1]) { note(loss, of: shard) }
+            self.lost[loss, default: []].append(shard)
         } else if isMember && old?.member(node)?.joined != joined {
             actions.append(.report(.serving(shard: shard, view: view.number, members: view.members.map(\.node))))
         } else if joined == 0 && wasReplica {
@@ -316,11 +319,11 @@ struct ReplicationCoordinator: Sendable {
     /// One event for all shards of a step.
     private mutating func reportTogether() {
         if !dropped.isEmpty { actions.append(.report(.wasDropped(shards: dropped.sorted()))) }
-        for (nodes, shards) in emptied.sorted(by: { $0.value[0] < $1.value[0] }) {
-            actions.append(.report(.beganEmpty(shards: shards.sorted(), lost: nodes)))
+        for (loss, shards) in lost.sorted(by: { $0.value[0] < $1.value[0] }) {
+            actions.append(.report(.lost(shards: shards.sorted(), loss)))
         }
         dropped = []
-        emptied = [:]
+        lost = [:]
     }
 
     mutating func change(_ shard: Int, _ body: (inout Replica) -> Void) { body(&replicas[shard - 1]) }
@@ -459,7 +462,9 @@ struct ReplicationCoordinator: Sendable {
         let replica = replicas[shard - 1]
         guard isPrimary(replica), !replica.isReady, let view = replica.view else { return }
         let isRecovery = !view.recovering.isEmpty
-        let others = isRecovery ? view.recovering.filter { $0.node != node } : replica.others(than: node)
+        let others =
+            isRecovery
+            ? view.recovering.filter { $0.node != node || !replica.isFromDisk } : replica.others(than: node)
         let missing = others.map(\.node).filter { !replica.gathered.contains($0) }
         if missing.isEmpty {
             change(shard) { $0.isReady = true }

@@ -77,6 +77,19 @@ struct Publication: Sendable, Hashable {
     var redirect: View
 }
 
+/// All nodes that had all records of a shard have lost them (R10).
+package struct RecordLoss: Sendable, Hashable {
+    package var nodes: [String]
+    /// The nodes whose disks have older records, with which the shard goes on; none = it began empty.
+    package var disks: [String]
+
+    package var text: String {
+        disks.isEmpty
+            ? "began empty, since \(nodes.listed) lost the records"
+            : "went on with older records, from the disk of \(disks.listed), since \(nodes.listed) lost the newer ones"
+    }
+}
+
 /// What an operator may want to know.
 package enum ReplicationEvent: Sendable, Hashable {
     case peerLost(node: String, silentMilliseconds: UInt64, hasEnded: Bool)
@@ -86,8 +99,7 @@ package enum ReplicationEvent: Sendable, Hashable {
     case left(shard: Int, view: UInt64)
     /// The others went on without this node.
     case wasDropped(shards: [Int])
-    /// All that had the shard have lost their memory.
-    case beganEmpty(shards: [Int], lost: [String])
+    case lost(shards: [Int], RecordLoss)
     case copyFailed(shard: Int, source: String, RPCError)
     case registryFailed(String)
     case registryBack

@@ -15,7 +15,7 @@ package struct BoundAddress: Sendable, Hashable, CustomStringConvertible {
     init?(of socket: Int32) { self.init(socket, getsockname) }
 
     /// The address at the other end.
-    init?(ofPeer socket: Int32) { self.init(socket, getpeername) }
+    package init?(ofPeer socket: Int32) { self.init(socket, getpeername) }
 
     private init?(
         _ socket: Int32,

@@ -13,7 +13,9 @@ package struct Listener: Sendable {
     var isSecure: Bool { credentials != nil }
 
     /// For a new connection, with the certificates that are there now.
-    func makeTLS() -> TLSLayer? { credentials.map { TLSLayer($0.context, acceptsPlain: acceptsPlain) } }
+    package func makeTLS(isHTTP2: Bool = false) -> TLSLayer? {
+        credentials.map { TLSLayer($0.context, acceptsPlain: acceptsPlain, isHTTP2: isHTTP2) }
+    }
 
     /// Resolves the host, binds exactly that address and listens. Where a name has several addresses, an IPv4 one comes
     /// first: every client reaches it.

@@ -14,22 +14,24 @@ extension ClusterStatus {
         let names = nodes ?? map.nodeNames
         let answers = await withTaskGroup { group in
             for name in names {
-                group.addTask { () -> (String, Result<GetStatusResponse, CommandFailure>) in
+                let address = map.nodes[name]?.description ?? "?"
+                group.addTask {
                     do throws(ShardKVError) {
-                        return (name, .success(try await client.send(GetStatusRequest(), to: name, timeout: timeout)))
+                        let status = try await client.send(GetStatusRequest(), to: name, timeout: timeout)
+                        return Node(name: name, address: address, answer: .success(status))
                     } catch {
                         let message = error.replicaFailures.first?.message ?? error.message
-                        return (name, .failure(CommandFailure("\(error.code): \(message)")))
+                        return Node(
+                            name: name,
+                            address: address,
+                            answer: .failure(CommandFailure("\(error.code): \(message)")),
+                            isRefusal: error.code == .unauthenticated || error.code == .permissionDenied
+                        )
                     }
                 }
             }
-            return await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
+            return await group.reduce(into: [:]) { $0[$1.name] = $1 }
         }
-        return ClusterStatus(
-            map: map,
-            nodes: names.map { name in
-                .init(name: name, address: map.nodes[name]?.description ?? "?", answer: answers[name]!)
-            }
-        )
+        return ClusterStatus(map: map, nodes: names.map { answers[$0]! })
     }
 }

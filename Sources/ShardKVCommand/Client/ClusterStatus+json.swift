@@ -1,12 +1,13 @@
 import KVWire
 
 extension ClusterStatus {
-    /// `{"ready": …, "problems": […], "nodes": [{"node": …, "shards": […]}]}`; a node that did not answer has an
-    /// `error` instead.
+    /// `{"ready": …, "problems": […], "notices": […], "nodes": [{"node": …, "shards": […]}]}`; a node that did not
+    /// answer has an `error` instead.
     var json: JSON {
         .object([
             ("ready", .boolean(isReady)),
             ("problems", .array(problems.map(JSON.string))),
+            ("notices", .array(notices.map(JSON.string))),
             ("nodes", .array(nodes.map(Self.json))),
         ])
     }

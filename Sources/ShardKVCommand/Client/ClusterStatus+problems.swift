@@ -6,13 +6,12 @@ import KVWire
 extension ClusterStatus {
     /// A node that has taken so much of --max-memory is worth a word.
     private static let fullShare = 0.9
-    private static let listedMax = 8
 
     var problems: [String] {
-        let told = Self.united(nodes.map { (try? $0.answer.get().problems.map(\.onOneLine)) ?? [] })
-        var problems = unservedShards + told
+        var problems = unservedShards + told(\.problems)
         for node in nodes {
             switch node.answer {
+            case .failure(let failure) where node.isRefusal: problems.append(failure.message.onOneLine)
             case .failure(let failure): problems += silence(of: node.name, failure.message.onOneLine)
             case .success(let status):
                 if !status.mapError.isEmpty { problems.append("\(node.name): \(Self.refusal(status))") }
@@ -23,14 +22,21 @@ extension ClusterStatus {
         if !differing.isEmpty {
             let shard = differing[0]
             problems.append(
-                "\(Self.list(differing)): the replicas differ; look at shardkv contents \(shard) --node NODE, "
+                "\(differing.listedShards): the replicas differ; look at shardkv contents \(shard) --node NODE, "
                     + "and restart the node that is wrong: it copies the shard anew"
             )
         }
         return problems.reduce(into: []) { if !$0.contains($1) { $0.append($1) } }
     }
 
+    /// What has happened, and keeps nobody from anything now.
+    var notices: [String] { told(\.notices) }
+
     // MARK: What nodes say
+
+    private func told(_ lines: (GetStatusResponse) -> [String]) -> [String] {
+        Self.united(nodes.map { node in (try? node.answer.get()).map { lines($0).map(\.onOneLine) } ?? [] })
+    }
 
     /// The lines of all nodes: the first of each, then the second, and so on. Lines that differ only in the shards that
     /// they begin with become one.
@@ -46,13 +52,13 @@ extension ClusterStatus {
         }
         return order.map { rest in
             guard let numbers = shards[rest]?.sorted(), !numbers.isEmpty else { return rest }
-            return list(numbers) + rest.replacing(" SHARD ", with: " \(numbers[0]) ")
+            return numbers.listedShards + rest.replacing(" SHARD ", with: " \(numbers[0]) ")
         }
     }
 
-    /// `shard 1, 4 waits` is 1, 4 and ` waits`.
+    /// `shards 1, 4: waiting` is 1, 4 and `: waiting`.
     private static func split(_ line: String) -> (shards: [Int], rest: String) {
-        guard let match = line.prefixMatch(of: /shard ([0-9]+(?:, [0-9]+)*)/) else { return ([], line) }
+        guard let match = line.prefixMatch(of: /shards? ([0-9]+(?:, [0-9]+)*)(?=:)/) else { return ([], line) }
         return (match.1.split(separator: ", ").compactMap { Int($0) }, String(line[match.range.upperBound...]))
     }
 
@@ -60,7 +66,7 @@ extension ClusterStatus {
 
     /// Shards all of whose nodes are away.
     private var unservedShards: [String] {
-        let silent = Set(nodes.filter { (try? $0.answer.get()) == nil }.map(\.name))
+        let silent = Set(nodes.filter(\.isSilent).map(\.name))
         var shards: [[String]: [Int]] = [:]
         for shard in map.shards {
             let members = map.members(of: shard)
@@ -69,10 +75,8 @@ extension ClusterStatus {
             }
         }
         return shards.sorted { $0.value[0] < $1.value[0] }.map { members, numbers in
-            let names = members.joined(separator: " and ")
-            return
-                "\(Self.list(numbers, "is", "are")) out of reach, since \(names) \(members.count == 1 ? "does" : "do") not answer: "
-                + "start \(names)"
+            "\(numbers.listedShards): out of reach, since \(members.listed) \(members.count == 1 ? "does" : "do") not "
+                + "answer: start \(members.listed)"
         }
     }
 
@@ -99,11 +103,13 @@ extension ClusterStatus {
             for shard in status.shards where shard.view > views[shard.shard]?.view ?? 0 { views[shard.shard] = shard }
         }
         var shards: [String: [Int]] = [:]
+        let answering = Set(nodes.filter { (try? $0.answer.get()) != nil }.map(\.name))
         for (shard, status) in views where status.members.count == 1 && map.members(of: shard).count > 1 {
-            shards[status.members[0].node, default: []].append(shard)
+            let node = status.members[0].node
+            if answering.contains(node) { shards[node, default: []].append(shard) }
         }
         return shards.sorted { $0.key < $1.key }.map { node, numbers in
-            "\(Self.list(numbers.sorted(), "has", "have")) one copy left, on \(node): do not stop \(node) before shardkv status says ready"
+            "\(numbers.listedShards): one copy left, on \(node): do not stop \(node) before shardkv status says ready"
         }
     }
 
@@ -131,17 +137,5 @@ extension ClusterStatus {
 
     static func refusal(_ status: GetStatusResponse) -> String {
         "its newest shard map is refused, correct it: \(status.mapError.onOneLine)"
-    }
-
-    /// `shard 1, 4`; of many only the first.
-    static func list(_ shards: [Int]) -> String {
-        let more = shards.count > listedMax + 1 ? " and \(shards.count - listedMax) more" : ""
-        let shown = more.isEmpty ? shards[...] : shards.prefix(listedMax)
-        return "shard \(shown.map(String.init).joined(separator: ", "))\(more)"
-    }
-
-    /// `shard 1 is`, `shards 1, 4 are`.
-    private static func list(_ shards: [Int], _ one: String, _ many: String) -> String {
-        shards.count == 1 ? "\(list(shards)) \(one)" : "shards\(list(shards).dropFirst(5)) \(many)"
     }
 }

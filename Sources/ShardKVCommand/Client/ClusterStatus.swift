@@ -7,6 +7,10 @@ struct ClusterStatus {
         let name: String
         let address: String
         let answer: Result<GetStatusResponse, CommandFailure>
+        /// It answers, but not to this caller.
+        var isRefusal = false
+
+        var isSilent: Bool { if case .failure = answer { !isRefusal } else { false } }
     }
 
     let map: ShardMap
@@ -44,12 +48,14 @@ struct ClusterStatus {
     /// Every shard is served by all its nodes, and nothing is wrong.
     var isReady: Bool { obstacles.isEmpty && problems.isEmpty }
 
-    /// What is wrong, or `ready`; then a node a line.
+    /// What is wrong, or `ready` and what has happened; then a node a line.
     var text: String {
         var table = TextTable(header: ["NODE", "ADDRESS", "STATE", "SHARDS", "KEYS", "MEMORY", "EPOCH", "MOVES"])
         for node in nodes {
             switch node.answer {
-            case .failure: table.append([node.name, node.address, "unreachable", "-", "-", "-", "-", "-"])
+            case .failure:
+                let state = node.isRefusal ? "refuses" : "unreachable"
+                table.append([node.name, node.address, state, "-", "-", "-", "-", "-"])
             case .success(let status): table.append([node.name, node.address] + Self.cells(status))
             }
         }
@@ -60,7 +66,8 @@ struct ClusterStatus {
     private var headline: String {
         let problems = problems
         if !problems.isEmpty { return problems.map { "! \($0)\n" }.joined() }
-        return obstacles.isEmpty ? "ready\n" : obstacles.map { "not ready yet: \($0.onOneLine)\n" }.joined()
+        let notices = notices.map { "note: \($0)\n" }.joined()
+        return obstacles.isEmpty ? "ready\n" + notices : obstacles.map { "not ready yet: \($0.onOneLine)\n" }.joined()
     }
 
     private static func cells(_ status: GetStatusResponse) -> [String] {

@@ -5,12 +5,17 @@ struct IncrementCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "incr",
         abstract: "Add to a number that is stored as text, and print the sum.",
+        usage:
+            """
+            shardkv incr <key> [<amount>] [--ttl <ttl>] [--shardmap <file> | --nodes <nodes>] [--timeout <timeout>] \
+            [--node <node>]
+            """,
         discussion: """
             A key without a value counts as 0. Of several that count at the same time, none is lost.
 
             EXAMPLES
               shardkv incr visits
-              shardkv incr stock -- -3
+              shardkv incr stock -3
               shardkv incr calls:eve --ttl 60s     # the minute begins with the first call
             """
     )
@@ -18,8 +23,9 @@ struct IncrementCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String
 
-    @Argument(help: "What to add.")
-    var amount: Int64 = 1
+    // A negative number is no option.
+    @Argument(parsing: .allUnrecognized, help: ArgumentHelp("What to add, 1 if left out.", valueName: "amount"))
+    var amounts: [String] = []
 
     @Option(
         parsing: .unconditional,
@@ -29,7 +35,23 @@ struct IncrementCommand: AsyncParsableCommand {
 
     @OptionGroup var options: ClientOptions
 
+    func validate() throws {
+        let words = words
+        for word in words where word.hasPrefix("-") && Int64(word) == nil {
+            throw UsageAdvice.unknownOption(word, of: Self.self)
+        }
+        guard words.count <= 1 else { throw ValidationError("Unexpected argument '\(words[1])'") }
+        if amount == nil { throw ValidationError("The amount '\(words[0])' is not a whole number of 64 bits") }
+    }
+
+    /// The terminator, which a negative number needs with other commands, comes along.
+    private var words: [String] { amounts.filter { $0 != "--" } }
+
+    /// Nil = it is no number.
+    var amount: Int64? { words.isEmpty ? 1 : Int64(words[0]) }
+
     func run() async throws {
+        let amount = amount!
         try await options.withClient { client throws(CommandFailure) in
             let sum: Int64
             do throws(ShardKVError) {

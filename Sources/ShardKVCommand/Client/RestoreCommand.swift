@@ -33,39 +33,57 @@ struct RestoreCommand: AsyncParsableCommand {
     func run() async throws {
         let archive = try RecordArchive(directories)
         let count = try await options.withClient { client throws(CommandFailure) in
-            var count = 0
+            var count = (set: 0, left: 0)
             let partCount = archive.bytes / Self.partBytes + 1
             for part in 0..<partCount {
                 let records = try archive.read(part: part, of: partCount)
-                try await set(records, client)
-                count += records.count
+                let setCount = try await set(records, client)
+                count = (count.set + setCount, count.left + records.count - setCount)
             }
             return count
         }
-        print("\(count) records restored")
+        let reason = ifAbsent ? "they have expired, or have a value" : "they have expired"
+        let left = count.left > 0 ? ", \(count.left) left out: \(reason)" : ""
+        print("\(count.set) records restored\(left)")
     }
 
-    private func set(_ records: [RecordArchive.Record], _ client: ShardKVClient) async throws(CommandFailure) {
+    /// - Returns: how many were set.
+    private func set(_ records: [RecordArchive.Record], _ client: ShardKVClient) async throws(CommandFailure) -> Int {
         let access = KeyValueAccess(client, options)
         let condition = ifAbsent ? WriteOptions.Condition.absent : .none
-        let failure = await withTaskGroup(of: ShardKVError?.self) { group -> ShardKVError? in
+        let result = await withTaskGroup(of: Result<Bool, ShardKVError>.self) { group in
+            var count = 0
             for (index, record) in records.enumerated() {
-                if index >= Self.window, let failure = await group.next() ?? nil { return failure }
+                if index >= Self.window, let result = await group.next() {
+                    guard case .success(let isSet) = result else { return result.map { _ in 0 } }
+                    count += isSet ? 1 : 0
+                }
                 group.addTask {
                     do throws(ShardKVError) {
-                        // Some of its time has passed while others were set.
-                        let now = SteadyClock.wallMilliseconds
-                        if record.deadline > 0, record.deadline <= now { return nil }
-                        let left = min(record.deadline - min(record.deadline, now), UInt64(Int64.max))
-                        let ttl = record.deadline == 0 ? nil : Duration.milliseconds(left)
-                        try await access.set(record.key, record.value, ttl: ttl, if: condition)
-                        return nil
-                    } catch { return error }
+                        return .success(try await Self.set(record, access, if: condition))
+                    } catch { return .failure(error) }
                 }
             }
-            for await failure in group { if let failure { return failure } }
-            return nil
+            for await result in group {
+                guard case .success(let isSet) = result else { return result.map { _ in 0 } }
+                count += isSet ? 1 : 0
+            }
+            return .success(count)
         }
-        if let failure { throw CommandFailure(failure) }
+        do throws(ShardKVError) { return try result.get() } catch { throw CommandFailure(error) }
+    }
+
+    /// - Returns: false = it has expired, or the condition did not hold.
+    private static func set(
+        _ record: RecordArchive.Record,
+        _ access: KeyValueAccess,
+        if condition: WriteOptions.Condition
+    ) async throws(ShardKVError) -> Bool {
+        // Some of its time has passed while others were set.
+        let now = SteadyClock.wallMilliseconds
+        if record.deadline > 0, record.deadline <= now { return false }
+        let left = min(record.deadline - min(record.deadline, now), UInt64(Int64.max))
+        let ttl = record.deadline == 0 ? nil : Duration.milliseconds(left)
+        return try await access.set(record.key, record.value, ttl: ttl, if: condition) != nil
     }
 }

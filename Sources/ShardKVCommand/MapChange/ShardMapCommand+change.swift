@@ -26,7 +26,7 @@ extension ShardMapCommand {
         static let configuration = CommandConfiguration(
             abstract: "Give all shards of a node to a new one, and leave the old one out.",
             discussion: """
-                Start the new node before or meanwhile; stop the old one afterwards. It makes no difference whether the old one lives.
+                Start the new node while the command waits for it; stop the old one afterwards. It makes no difference whether the old one lives.
 
                 EXAMPLES
                   shardkv shardmap replace n2 n6 --address 10.0.0.6:9000
@@ -50,7 +50,7 @@ extension ShardMapCommand {
         static let configuration = CommandConfiguration(
             abstract: "Give a new node its share of the shards.",
             discussion: """
-                Start the node before or meanwhile.
+                Start the node while the command waits for it.
 
                 EXAMPLES
                   shardkv shardmap add n6 --address 10.0.0.6:9000

@@ -1,4 +1,5 @@
 import KVService
+import KVSharding
 import KVWire
 import Logging
 
@@ -23,11 +24,8 @@ extension Logger {
             )
         case .left(let shard, let view): debug("shard \(shard): left", metadata: ["view": "\(view)"])
         case .wasDropped(let shards):
-            warning("\(ClusterStatus.list(shards)): the other replicas went on without this one; it joins again")
-        case .beganEmpty(let shards, let lost):
-            warning(
-                "\(ClusterStatus.list(shards)): began empty, since \(lost.joined(separator: ", ")) lost the records"
-            )
+            warning("\(shards.listedShards): the other replicas went on without this one; it joins again")
+        case .lost(let shards, let loss): warning("\(shards.listedShards): \(loss.text)")
         case .copyFailed(let shard, let source, let failure):
             notice("shard \(shard): copying from \(source) failed: \(failure.message)")
         case .registryFailed(let message): error("the registry fails, so no view changes: \(message)")

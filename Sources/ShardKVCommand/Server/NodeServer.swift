@@ -114,21 +114,25 @@ final class NodeServer: Service {
         }
         // Where each node has a file of its own, that says where it listens.
         guard let address = map?.nodes[configuration.node] ?? inForce.nodes[configuration.node] else {
-            let names = inForce.nodeNames.joined(separator: ", ")
-            throw RegistryError(.unusable, "the shard map has no node \(configuration.node); it has: \(names)")
+            throw RegistryError(
+                .unusable,
+                "the shard map has no node \(configuration.node), only \(inForce.nodeNames.listed): give it a place first, "
+                    + "with shardkv shardmap add \(configuration.node) --address HOST:PORT"
+            )
         }
         if !mapError.isEmpty {
             logger.error("\(configuration.shardMapPath) is refused, the map in force stays: \(mapError)")
         }
 
         let times = ReplicationTimes()
+        var peerOptions = ConnectionOptions(memberOf: identity, node: configuration.node, process: membership.process)
+        if configuration.security.isMapSecure, let credentials = configuration.security.peerCredentials {
+            peerOptions.tls = TLSOptions(credentials: credentials, serverName: .node)
+        }
         surroundings = ServerSurroundings(
-            node: configuration.node,
-            process: membership.process,
-            cluster: identity,
             registry: membership.registry,
             times: times,
-            credentials: configuration.security.isMapSecure ? configuration.security.peerCredentials : nil,
+            options: peerOptions,
             eventLoopGroup: Self.eventLoopGroup
         )
         let pool = MemoryPool(limitBytes: configuration.maxRecordBytes, hashSeed: .random(in: .min ... .max))
@@ -154,9 +158,9 @@ final class NodeServer: Service {
         self.node = node
         node.setMapError(mapError)
         server = Self.makeServer(configuration, at: address, logger, node)
-        let bound = try Self.listen(server, configuration, membership, logger)
+        try Self.listen(server, configuration, membership, logger)
         grpc = try configuration.grpcListen.map { address throws(RegistryError) in
-            try GRPCPort(address, node, behind: bound[0], configuration, logger)
+            try GRPCPort(address, node, inForce, peerOptions, configuration, logger)
         }
         let incarnation = try await membership.register(at: address, disk: data?.found.disk)
         if let reason = data?.begin(incarnation: incarnation) {
@@ -217,7 +221,7 @@ final class NodeServer: Service {
         _ configuration: Configuration,
         _ membership: Membership,
         _ logger: Logger
-    ) throws(RegistryError) -> [BoundAddress] {
+    ) throws(RegistryError) {
         OpenFileLimit.raise()
         do throws(ServerError) {
             let bound = try server.start()
@@ -225,7 +229,6 @@ final class NodeServer: Service {
                 "listening on \(bound.map(\.description).joined(separator: " and "))",
                 metadata: ["shardmap": "\(configuration.shardMapPath)", "registry": "\(membership.registry.location)"]
             )
-            return bound
         } catch {
             let advice = error.cause == .notPermitted ? ": \(ServerSecurity.advice)" : ""
             throw RegistryError(.unusable, "\(configuration.node) cannot listen: \(error)\(advice)")
@@ -281,6 +284,7 @@ final class NodeServer: Service {
     private func take(_ snapshot: RegistrySnapshot) {
         node.registryChanged(snapshot.entries)
         surroundings.update(node.addresses)
+        grpc?.follow(node)
     }
 
     private func checkRegistry() async {

@@ -41,14 +41,16 @@ struct ServerSecurity: Sendable {
                 ListenerConfiguration(host: plain.host, port: plain.port, isForThisMachine: !isInsecure)
             )
         }
-        if let credentials {
-            let place = tlsListen ?? address
-            var listener = ListenerConfiguration(host: place.host, port: place.port, credentials: credentials)
-            listener.acceptsPlain = mode != .require
-            listener.isForThisMachine = !isInsecure && !(knowsCallers && mode == .require)
-            listeners.append(listener)
-        }
+        if credentials != nil { listeners.append(bestListener(at: tlsListen ?? address)) }
         return listeners
+    }
+
+    /// With TLS, if the server speaks it.
+    func bestListener(at address: ListenAddress) -> ListenerConfiguration {
+        var listener = ListenerConfiguration(host: address.host, port: address.port, credentials: credentials)
+        listener.acceptsPlain = mode != .require
+        listener.isForThisMachine = !isInsecure && !(credentials != nil && knowsCallers && mode == .require)
+        return listener
     }
 
     private func plainAddress(at address: ListenAddress) -> ListenAddress? {

@@ -14,22 +14,18 @@ final class ServerSurroundings: Surroundings {
     private let registry: any Registry
     private let peers: NodeConnections
 
-    /// - Parameter credentials: nil = the other servers speak no TLS.
+    /// - Parameter options: by which the other servers know this one.
     init(
-        node: String,
-        process: UInt64,
-        cluster: ClusterIdentity,
         registry: any Registry,
         times: ReplicationTimes,
-        credentials: TLSCredentials?,
+        options: ConnectionOptions,
         eventLoopGroup: any EventLoopGroup
     ) {
         self.eventLoopGroup = eventLoopGroup
         self.registry = registry
-        var options = ConnectionOptions(memberOf: cluster, node: node, process: process)
+        var options = options
         // A connection that died without a word is replaced before its node counts as silent for long.
         options.silenceMilliseconds = Int64(times.silence * 4 / 5)
-        options.tls = credentials.map { TLSOptions(credentials: $0, serverName: .node) }
         peers = NodeConnections(endpoints: [:], eventLoopGroup: eventLoopGroup, options: options)
     }
 

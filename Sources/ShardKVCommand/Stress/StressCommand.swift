@@ -104,7 +104,9 @@ struct StressCommand: AsyncParsableCommand {
         guard getQps >= 0, setQps >= 0, getQps + setQps > 0, (getQps + setQps).isFinite else {
             throw ValidationError("--get-qps and --set-qps must be 0 or more, and not both 0")
         }
-        if let ttl = ttl.duration, ttl < .zero { throw ValidationError("--ttl must not be negative") }
+        if let ttl = ttl.duration, ttl < .zero {
+            throw ValidationError("--ttl must not be negative; none or 0 = values never expire")
+        }
         guard ttlCheckBuffer >= .zero else { throw ValidationError("--ttl-check-buffer must not be negative") }
         if let valueBytes, valueBytes.bytes > Self.maxValueBytes {
             throw ValidationError("--value-bytes must be at most 1GiB, which is the most that a server takes")
@@ -176,7 +178,7 @@ struct StressCommand: AsyncParsableCommand {
         StressConfiguration(
             getsPerSecond: getQps,
             setsPerSecond: setQps,
-            ttl: ttl.duration,
+            ttl: ttl.duration == .zero ? nil : ttl.duration,
             duration: duration,
             keyCount: numKeys,
             maxPending: maxPending,

@@ -75,10 +75,11 @@ class CopyResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., dropped_time: _Optional[int] = ..., digests: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class DeleteRequest(_message.Message):
-    __slots__ = ["durable", "if_version_time", "if_version_writer", "key", "version_time", "version_writer", "view"]
+    __slots__ = ["durable", "if_version_time", "if_version_writer", "in_doubt_ms", "key", "version_time", "version_writer", "view"]
     DURABLE_FIELD_NUMBER: _ClassVar[int]
     IF_VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
     IF_VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
+    IN_DOUBT_MS_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
     VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
@@ -86,11 +87,12 @@ class DeleteRequest(_message.Message):
     durable: bool
     if_version_time: int
     if_version_writer: int
+    in_doubt_ms: int
     key: bytes
     version_time: int
     version_writer: int
     view: int
-    def __init__(self, key: _Optional[bytes] = ..., view: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., if_version_time: _Optional[int] = ..., if_version_writer: _Optional[int] = ..., durable: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., view: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., if_version_time: _Optional[int] = ..., if_version_writer: _Optional[int] = ..., durable: bool = ..., in_doubt_ms: _Optional[int] = ...) -> None: ...
 
 class DeleteResponse(_message.Message):
     __slots__ = ["condition_failed", "current_version_time", "current_version_writer"]
@@ -198,7 +200,7 @@ class GetStatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["cluster", "connections", "draining", "map_epoch", "map_error", "memory_bytes", "memory_limit_bytes", "node", "num_shards", "problems", "registry", "server_version", "shards", "uptime_ms"]
+    __slots__ = ["cluster", "connections", "draining", "map_epoch", "map_error", "memory_bytes", "memory_limit_bytes", "node", "notices", "num_shards", "problems", "registry", "server_version", "shards", "uptime_ms"]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
@@ -207,6 +209,7 @@ class GetStatusResponse(_message.Message):
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MEMORY_LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
+    NOTICES_FIELD_NUMBER: _ClassVar[int]
     NUM_SHARDS_FIELD_NUMBER: _ClassVar[int]
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     REGISTRY_FIELD_NUMBER: _ClassVar[int]
@@ -221,13 +224,14 @@ class GetStatusResponse(_message.Message):
     memory_bytes: int
     memory_limit_bytes: int
     node: str
+    notices: _containers.RepeatedScalarFieldContainer[str]
     num_shards: int
     problems: _containers.RepeatedScalarFieldContainer[str]
     registry: str
     server_version: str
     shards: _containers.RepeatedCompositeFieldContainer[ShardStatus]
     uptime_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., problems: _Optional[_Iterable[str]] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., problems: _Optional[_Iterable[str]] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., notices: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetViewRequest(_message.Message):
     __slots__ = ["shard"]
@@ -394,12 +398,13 @@ class ResolveResponse(_message.Message):
     def __init__(self, record: _Optional[_Union[Record, _Mapping]] = ...) -> None: ...
 
 class SetRequest(_message.Message):
-    __slots__ = ["durable", "expires_at_ms", "if_absent", "if_version_time", "if_version_writer", "key", "ttl_ms", "value", "version_time", "version_writer", "view", "with_version"]
+    __slots__ = ["durable", "expires_at_ms", "if_absent", "if_version_time", "if_version_writer", "in_doubt_ms", "key", "ttl_ms", "value", "version_time", "version_writer", "view", "with_version"]
     DURABLE_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     IF_ABSENT_FIELD_NUMBER: _ClassVar[int]
     IF_VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
     IF_VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
+    IN_DOUBT_MS_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -412,6 +417,7 @@ class SetRequest(_message.Message):
     if_absent: bool
     if_version_time: int
     if_version_writer: int
+    in_doubt_ms: int
     key: bytes
     ttl_ms: int
     value: bytes
@@ -419,7 +425,7 @@ class SetRequest(_message.Message):
     version_writer: int
     view: int
     with_version: bool
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., if_absent: bool = ..., if_version_time: _Optional[int] = ..., if_version_writer: _Optional[int] = ..., with_version: bool = ..., durable: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., if_absent: bool = ..., if_version_time: _Optional[int] = ..., if_version_writer: _Optional[int] = ..., with_version: bool = ..., durable: bool = ..., in_doubt_ms: _Optional[int] = ...) -> None: ...
 
 class SetResponse(_message.Message):
     __slots__ = ["condition_failed", "current_version_time", "current_version_writer", "version_time", "version_writer"]

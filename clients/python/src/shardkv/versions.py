@@ -13,6 +13,8 @@ from .errors import InvalidArgumentError
 GREATEST_TIME = 2**64 - 1
 END_MS = 7_258_118_400_000
 """The year 2200: servers refuse stamps of then and later, so a clock that is so far ahead is broken."""
+FOLLOWED_MS = 3_600_000
+"""How far ahead of its own clock a client follows the stamps of others."""
 
 
 class Version(NamedTuple):
@@ -58,14 +60,16 @@ def next_time(clock_ms: int, greatest_seen: int) -> int:
 
 
 class VersionClock:
-    """A hybrid logical clock: its stamps strictly increase, whatever happens to the wall clock.
+    """A hybrid logical clock, of which no two stamps are equal.
 
-    A stamp that is too low costs its writer another round trip, so nobody's clock needs to be right.
+    A stamp that is too low costs its writer another round trip, so nobody's clock needs to be right. But a clock that
+    is far ahead must not take all others along, key by key: what is further ahead than an hour counts for one stamp
+    only. That one gets a writer's number of its own, because a later stamp may come to the same time.
     """
 
     def __init__(self, wall: Callable[[], float] = time.time, writer: int | None = None) -> None:
         self._wall = wall
-        self._writer = random.SystemRandom().randrange(2, 2**64) if writer is None else writer
+        self._writer = _random_writer() if writer is None else writer
         self._greatest = 0
 
     def now_ms(self) -> int:
@@ -73,8 +77,20 @@ class VersionClock:
         return max(0, int(self._wall() * 1000))
 
     def stamp(self, above: Version = NO_VERSION, *, is_conditional: bool = False) -> Version:
-        """A version above all that were stamped, and above the given one unless that is of the year 2200 or later."""
+        """A version above the given one, unless that is of the year 2200 or later."""
         clock = self.now_ms()
-        seen = above.time if above.time >> 16 < END_MS else 0
-        self._greatest = next_time(clock if clock < END_MS else 0, max(self._greatest, seen))
-        return Version(self._greatest, self._writer | 1 if is_conditional else max(2, self._writer & ~1))
+        if clock >= END_MS:
+            clock = self._greatest >> 16
+        farthest = clock + FOLLOWED_MS << 16
+        if self._greatest > farthest:  # the clock was set back
+            self._greatest, self._writer = 0, _random_writer()
+        seen, writer = above.time if above.time >> 16 < END_MS else 0, self._writer
+        if seen > farthest:
+            stamp, writer = seen + 1, _random_writer()
+        else:
+            stamp = self._greatest = next_time(clock, max(self._greatest, seen))
+        return Version(stamp, writer | 1 if is_conditional else max(2, writer & ~1))
+
+
+def _random_writer() -> int:
+    return random.SystemRandom().randrange(2, 2**64)

@@ -117,6 +117,8 @@ class RunningWrite(RunningCall[Version | None]):
     def _payload(self, now: float) -> bytes:
         write, version = self._write, self._version
         condition = write.if_version or NO_VERSION
+        elapsed_ms = int((now - self._began) * 1000)
+        in_doubt_ms = max(1, elapsed_ms) if self._may_have_happened else 0
         if write.value is None:
             return kv_pb2.DeleteRequest(
                 key=write.key,
@@ -126,8 +128,8 @@ class RunningWrite(RunningCall[Version | None]):
                 if_version_time=condition.time,
                 if_version_writer=condition.writer,
                 durable=write.durable,
+                in_doubt_ms=in_doubt_ms,
             ).SerializeToString()
-        elapsed_ms = int((now - self._began) * 1000)
         return kv_pb2.SetRequest(
             key=write.key,
             value=write.value,
@@ -140,6 +142,7 @@ class RunningWrite(RunningCall[Version | None]):
             if_version_time=condition.time,
             if_version_writer=condition.writer,
             durable=write.durable,
+            in_doubt_ms=in_doubt_ms,
         ).SerializeToString()
 
     def _answered(self, attempt: Attempt, payload: bytes) -> Done[Version | None] | None:

@@ -1,0 +1,107 @@
+"""TLS and tokens, as gRPC's own libraries bring them."""
+
+from __future__ import annotations
+
+import unittest
+
+import grpc
+import kv_pb2 as kv
+import kv_pb2_grpc
+from cluster import SecureCluster
+from grpc_health.v1 import health_pb2, health_pb2_grpc
+from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
+    ProtoReflectionDescriptorDatabase,
+)
+
+DENIED = grpc.StatusCode.PERMISSION_DENIED
+UNKNOWN_CALLER = grpc.StatusCode.UNAUTHENTICATED
+
+
+class SecurityTests(unittest.TestCase):
+    """n1 has one of the two shards, and asks n2 for the other one."""
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.cluster = SecureCluster([["n1"], ["n2"]])
+        cls.addClassCleanup(cls.cluster.close)
+        cls.authority = (cls.cluster.certificates / "ca.pem").read_bytes()
+
+    def channel(self, token: str | None = None, certificate: str | None = None) -> grpc.Channel:
+        files = {}
+        if certificate:
+            path = self.cluster.certificates / certificate
+            files = {
+                "private_key": path.with_suffix(".key").read_bytes(),
+                "certificate_chain": path.with_suffix(".pem").read_bytes(),
+            }
+        credentials = grpc.ssl_channel_credentials(self.authority, **files)
+        if token:
+            call = grpc.access_token_call_credentials(token)
+            credentials = grpc.composite_channel_credentials(credentials, call)
+        channel = grpc.secure_channel(self.cluster.targets["n1"], credentials)
+        self.addCleanup(channel.close)
+        return channel
+
+    def store(self, token: str | None = None, certificate: str | None = None) -> kv_pb2_grpc.KvStub:
+        return kv_pb2_grpc.KvStub(self.channel(token, certificate))
+
+    def assert_refused(self, code: grpc.StatusCode, reason: str, call, request) -> None:
+        with self.assertRaises(grpc.RpcError) as caught:
+            call(request, timeout=10)
+        self.assertEqual(caught.exception.code(), code, caught.exception.details())
+        self.assertIn(reason, caught.exception.details())
+
+    def test_tokens_allow_what_they_say(self) -> None:
+        writer, reader = self.store(self.cluster.tokens["write"]), self.store(self.cluster.tokens["read"])
+        missing, wrong = self.store(), self.store("shardkv_" + 64 * "0")
+        for number in range(10):
+            # Of both nodes.
+            key = b"key %d" % number
+            get, write = kv.GetRequest(key=key), kv.SetRequest(key=key, value=b"red")
+            writer.Set(write, timeout=10)
+            self.assertEqual(reader.Get(get, timeout=10).value, b"red")
+            self.assert_refused(DENIED, "needs the permission write, and this caller has read", reader.Set, write)
+            self.assert_refused(DENIED, "needs the permission write", reader.Delete, kv.DeleteRequest(key=key))
+            self.assert_refused(DENIED, "needs the permission read", writer.Get, get)
+            for call, request in ((missing.Get, get), (missing.Set, write)):
+                self.assert_refused(UNKNOWN_CALLER, "the client has sent no token", call, request)
+            for call, request in ((wrong.Get, get), (wrong.Set, write)):
+                self.assert_refused(UNKNOWN_CALLER, "n1 does not know the token", call, request)
+        for shard in (1, 2):
+            contents = kv.GetShardContentsRequest(shard=shard)
+            self.assertTrue(reader.GetShardContents(contents, timeout=10).values)
+            self.assert_refused(DENIED, "needs the permission read", writer.GetShardContents, contents)
+        self.assert_refused(UNKNOWN_CALLER, "needs a token", missing.GetStatus, kv.GetStatusRequest())
+
+    def test_each_call_of_a_connection_has_its_own_token(self) -> None:
+        store, get = self.store(), kv.GetRequest(key=b"k")
+        bearer = {name: [("authorization", "Bearer " + token)] for name, token in self.cluster.tokens.items()}
+        recover = kv.RecoverRequest(shard=1, without="n2")
+        store.Recover(recover, timeout=10, metadata=bearer["administer"])
+        store.Get(get, timeout=10, metadata=bearer["read"])
+        self.assert_refused(UNKNOWN_CALLER, "no token", store.Get, get)
+        self.assert_refused(UNKNOWN_CALLER, "no token", store.Recover, recover)
+
+    def test_certificates_count_as_tokens_do(self) -> None:
+        store = self.store(certificate="web")
+        self.assertFalse(store.Get(kv.GetRequest(key=b"none"), timeout=10).was_found)
+        self.assert_refused(DENIED, "this caller has read", store.Set, kv.SetRequest(key=b"k"))
+
+    def test_health_and_reflection_need_no_token(self) -> None:
+        health = health_pb2_grpc.HealthStub(self.channel())
+        answer = health.Check(health_pb2.HealthCheckRequest(), timeout=10)
+        self.assertEqual(answer.status, health_pb2.HealthCheckResponse.SERVING)
+        self.assertEqual(list(ProtoReflectionDescriptorDatabase(self.channel()).get_services()), ["kv.Kv"])
+
+    def test_without_tls_only_health_is_told(self) -> None:
+        with grpc.insecure_channel(self.cluster.targets["n1"]) as channel:
+            bearer = [("authorization", "Bearer " + self.cluster.tokens["read"])]
+            with self.assertRaises(grpc.RpcError) as caught:
+                kv_pb2_grpc.KvStub(channel).Get(kv.GetRequest(key=b"k"), timeout=10, metadata=bearer)
+            self.assertIn("the server speaks TLS at this port", caught.exception.details())
+            answer = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=10)
+            self.assertEqual(answer.status, health_pb2.HealthCheckResponse.SERVING)
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,65 @@
+import KVSecurity
+import KVTransport
+import KVWire
+import TestCertificates
+import Testing
+
+@testable import KVGRPC
+
+struct SecurityTests {
+    private static let certificates = Result { try TestCertificates(["n1@127.0.0.1"]) }
+    private static let get = GetRequest(key: Array("here".utf8)).encoded()
+
+    @Test func eachCallShowsItsOwnToken() throws {
+        let server = try GRPCTestServer(isGuarded: true)
+        let client = try HTTP2Probe(server.address)
+        for (authorization, isRight) in [
+            ("Bearer right", true), ("Bearer wrong", false), ("bearer right", true), ("Basic right", false),
+            ("Bearer", false), ("right", false),
+        ] {
+            let stream = client.send("/kv.Kv/Get", Self.get, [("authorization", authorization)])
+            #expect(client.answer(to: stream).status == (isRight ? "0" : "16"), "\(authorization)")
+        }
+        // Neither those that this node answers nor those for others.
+        for path in ["/kv.Kv/Get", "/kv.Kv/Set", "/kv.Kv/GetShardContents", "/kv.Kv/GetStatus", "/kv.Kv/Recover"] {
+            #expect(client.answer(to: client.send(path, Self.get)).status == "16", "\(path)")
+        }
+        #expect(client.answer(to: client.send("/grpc.health.v1.Health/Check", [])).messages == [[8, 1]])
+    }
+
+    private func secureServer(acceptsPlain: Bool = false) throws -> GRPCTestServer {
+        let certificates = try Self.certificates.get()
+        let files = TLSFiles(certificate: certificates.certificate("n1"), key: certificates.key("n1"))
+        let credentials = try TLSCredentials(files, role: .server(needsCertificate: false))
+        return try GRPCTestServer {
+            $0.listener.credentials = credentials
+            $0.listener.acceptsPlain = acceptsPlain
+            $0.patienceMilliseconds = 100
+        }
+    }
+
+    @Test func withoutTLSOnlyHealthIsTold() throws {
+        let server = try secureServer()
+        let client = try HTTP2Probe(server.address)
+        let answer = try client.get("here")
+        #expect(answer.status == "3" && answer.headers["grpc-message"]?.contains("speaks TLS") == true)
+        #expect(client.answer(to: client.send("/grpc.health.v1.Health/Check", [])).messages == [[8, 1]])
+    }
+
+    @Test func aPortCanTakeBoth() throws {
+        let server = try secureServer(acceptsPlain: true)
+        #expect(try server.get("here").value == "here")
+    }
+
+    @Test(arguments: [
+        [], [22], [22, 3, 1, 0xff, 0xff], Array("GET / HTTP/1.1\r\n\r\n".utf8), [UInt8](repeating: 0, count: 9999),
+    ])
+    func handshakesThatLeadNowhereEnd(bytes: [UInt8]) throws {
+        let server = try secureServer()
+        let client = try HTTP2Probe(server.address, settings: nil)
+        client.send(bytes)
+        while client.receive() != nil {}
+        #expect(client.isAtEnd)
+        #expect(try server.get("here").status == "3")
+    }
+}
