@@ -27,4 +27,14 @@ enum Repository {
         let isGenerated = path.contains("pb-c") || path.contains("_pb2") || path.hasPrefix("docs/results/")
         return kinds.contains(name.pathExtension) && !isGenerated && !path.contains("/.") && !path.contains("/build/")
     }
+
+    /// What a pattern finds: each first group, or all of the match if there is none. Foundation's engine takes a
+    /// hundredth of the time that `Regex` needs for all files.
+    static func matches(of pattern: String, in text: String) throws -> [String] {
+        let expression = try NSRegularExpression(pattern: pattern, options: [.caseInsensitive, .anchorsMatchLines])
+        let whole = NSRange(text.startIndex..., in: text)
+        return expression.matches(in: text, range: whole).compactMap {
+            Range($0.range(at: min(1, $0.numberOfRanges - 1)), in: text).map { String(text[$0]) }
+        }
+    }
 }

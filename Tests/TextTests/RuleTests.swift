@@ -6,15 +6,16 @@ struct RuleTests {
     @Test func eachRuleThatIsCitedExists() throws {
         let texts = try Repository.texts()
         let document = try #require(texts.first { $0.path == "docs/replication.md" })
-        let rules = Set(document.text.matches(of: #/\*\*(R\d+)\. /#).map { String($0.1) })
+        let rules = Set(try Repository.matches(of: #"\*\*(R\d+)\. "#, in: document.text))
         #expect(rules.count >= 13)
         var citations = 0
         for (path, text) in texts {
-            for citation in text.matches(of: #/\b(R\d+)\b/#) {
+            for citation in try Repository.matches(of: #"\b(R\d+)\b"#, in: text) {
                 citations += 1
-                #expect(rules.contains(String(citation.1)), "\(path) cites \(citation.1)")
+                #expect(rules.contains(citation), "\(path) cites \(citation)")
             }
-            #expect(text.firstMatch(of: #/\b[Rr]ules? \d/#) == nil, "\(path) cites a rule by a bare number")
+            let bareNumbers = try Repository.matches(of: #"\brules? \d+"#, in: text)
+            #expect(bareNumbers.isEmpty, "\(path) cites a rule by a bare number")
         }
         #expect(citations > 50)
     }

@@ -13,10 +13,11 @@ struct WordingTests {
     private static let longestLine = 120
 
     @Test func retiredWordsStayAway() throws {
+        let all = Self.retired.map(\.word).joined(separator: "|")
         for (path, text) in try Repository.texts() where !path.hasSuffix("WordingTests.swift") {
-            for (word, instead) in Self.retired {
-                let pattern = try Regex("\\b\(word)").ignoresCase()
-                #expect(text.firstMatch(of: pattern) == nil, "\(path) has '\(word)': write \(instead)")
+            for found in try Repository.matches(of: #"\b(\#(all))"#, in: text) {
+                let better = try Self.retired.first { try !Repository.matches(of: $0.word, in: found).isEmpty }
+                Issue.record("\(path) has '\(found)': write \(better?.instead ?? "another word")")
             }
         }
     }
@@ -25,12 +26,16 @@ struct WordingTests {
     @Test func proseFitsTheScreen() throws {
         for (path, text) in try Repository.texts() {
             let isDocument = path.hasSuffix(".md")
-            let comment = try Regex(path.hasSuffix(".py") || path.hasSuffix(".sh") ? #"^\s*#"# : #"^\s*//"#)
+            let comment = path.hasSuffix(".py") || path.hasSuffix(".sh") ? "#" : "//"
             var isCode = false
             for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
-                if line.contains("```") { isCode.toggle() }
-                let isProse = isDocument ? !isCode && !line.hasPrefix("|") : line.contains(comment)
-                if isProse { #expect(line.count <= Self.longestLine, "\(path):\(index + 1)") }
+                if isDocument, line.hasPrefix("```") { isCode.toggle() }
+                guard line.utf8.count > Self.longestLine, line.count > Self.longestLine else { continue }
+                let isProse =
+                    isDocument ? !isCode && !line.hasPrefix("|") : line.drop(while: \.isWhitespace).hasPrefix(comment)
+                if isProse {
+                    Issue.record("\(path):\(index + 1) has \(line.count) columns; wrap it at \(Self.longestLine)")
+                }
             }
         }
     }
