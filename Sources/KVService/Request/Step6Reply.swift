@@ -3,105 +3,8 @@ import KVLog
 import KVStorage
 import KVWire
 
-/// What the primary makes of a write (R3, R4), and what follows where there are other replicas.
+/// Answers a write: at once, or when the other replicas and the disks have its record (R3).
 extension NodeHandler {
-    enum Judgement {
-        case store(Version)
-        /// The very record is in place: this is a retry.
-        case isStored(Record)
-        /// A record is in place that came after the call of this write began: the write is overwritten.
-        /// - Parameter pending: that record, where others may not have it.
-        case overwritten(pending: Record?)
-        /// A greater version is in place.
-        /// - Parameter pending: its record, where others may not have it.
-        case superseded(Version, pending: Record?)
-        /// The condition fails, because of this version; `.none` = the key has no value.
-        case failed(Version)
-        /// The condition fails by a record that others may not have: they are told of it first.
-        case unclear
-    }
-
-    /// The stripe is locked.
-    @inline(__always)
-    func judge(
-        _ mutation: UnsafePointer<MutationView>,
-        at target: UnsafePointer<Target>,
-        isAlone: Bool,
-        now: UInt64
-    ) -> Judgement {
-        let version = mutation.pointee.version
-        let hasCondition = !mutation.pointee.condition.isNone
-        let current = target.pointee.stripe.find(mutation.pointee.key, hash: target.pointee.hash)
-        if let current, current.version == version, !version.isNone { return .isStored(Record(current, now: now)) }
-        if hasCondition, let failure = failure(of: mutation, current, of: target, isAlone: isAlone, now: now) {
-            return failure
-        }
-        var greatest = current?.version ?? .none
-        if current == nil {
-            // R11: a key without a record may have been deleted with this time.
-            greatest = Version(time: droppedTime(at: target), writer: 0)
-        }
-        if version.isNone || ignoresVersions {
-            return .store(stamper.stamp(now: now, above: greatest, isConditional: hasCondition))
-        }
-        if version > greatest { return .store(version) }
-        guard let current else { return .superseded(greatest, pending: nil) }
-        let pending = !isAlone && current.isPending ? Record(current, now: now) : nil
-        let cameLater = isNewer(current.version, thanCallOf: mutation, of: target.pointee.shard, now: now)
-        return cameLater ? .overwritten(pending: pending) : .superseded(greatest, pending: pending)
-    }
-
-    @inline(never)
-    func noteRetry(at target: UnsafePointer<Target>) {
-        let store = Unmanaged<ShardStore>.fromOpaque(UnsafeRawPointer(bitPattern: target.pointee.store)!)
-        store._withUnsafeGuaranteedRef { node.delayReign(of: target.pointee.shard, $0) }
-    }
-
-    /// R4: whether a record certainly came after the call of this write began, and did not depend on what it replaced.
-    /// Then the write took effect before that record, or takes effect just before it now.
-    private func isNewer(
-        _ version: Version,
-        thanCallOf mutation: UnsafePointer<MutationView>,
-        of shard: Int,
-        now: UInt64
-    ) -> Bool {
-        let elapsed = UInt64(mutation.pointee.inDoubtMilliseconds)
-        guard elapsed > 0, mutation.pointee.condition.isNone, !version.isConditional,
-            !mutation.pointee.isDurable, !isAlwaysDurable
-        else { return false }
-        if node.ablations.contains(.reign) { return true }
-        let reign = node.reign(of: shard)
-        // The client's clock may run faster, and counts whole milliseconds.
-        return version.time > reign.newestTime && reign.began + elapsed > now + elapsed / 16 + 2
-    }
-
-    /// Of the tombstones of the target's shard that went.
-    @inline(__always)
-    func droppedTime(at target: UnsafePointer<Target>) -> UInt64 {
-        let store = Unmanaged<ShardStore>.fromOpaque(UnsafeRawPointer(bitPattern: target.pointee.store)!)
-        return store._withUnsafeGuaranteedRef { $0.droppedTime }
-    }
-
-    func raiseDroppedTime(at target: UnsafePointer<Target>, to time: UInt64) {
-        let store = Unmanaged<ShardStore>.fromOpaque(UnsafeRawPointer(bitPattern: target.pointee.store)!)
-        store._withUnsafeGuaranteedRef { $0.raiseDroppedTime(to: time) }
-    }
-
-    @inline(never)
-    private func failure(
-        of mutation: UnsafePointer<MutationView>,
-        _ current: RecordView?,
-        of target: UnsafePointer<Target>,
-        isAlone: Bool,
-        now: UInt64
-    ) -> Judgement? {
-        let record = current.map { Record($0, now: now) }
-        if mutation.pointee.condition.holds(for: record) { return nil }
-        let isKnown = record.map { $0.isCommitted && $0.kind != .expired } ?? true
-        guard isAlone || isKnown && now < node.table.readsUntil(target.pointee.shard) else { return .unclear }
-        return .failed(record?.kind == .live ? record?.version ?? .none : .none)
-    }
-
     /// The stripe is not locked any more.
     @inline(never)
     func answer(
@@ -349,26 +252,10 @@ extension NodeHandler {
         )
     }
 
-    // MARK: Reads that others have a part in
-
-    @inline(never)
-    func resolve(_ get: UnsafePointer<GetView>, of shard: Int, _ request: UnsafePointer<RequestFrame>) {
-        let address = address(of: request.pointee)
-        let (withMetadata, metadataOnly) = (get.pointee.withMetadata, get.pointee.metadataOnly)
-        let deadline = deadline(of: request, now: node.surroundings.now)
-        node.resolve(Array(get.pointee.key), of: shard, deadline: deadline) { result in
-            switch result {
-            case .failure(let error): address.send(error)
-            case .success(let record):
-                address.send(GetResponse(record, withMetadata: withMetadata, metadataOnly: metadataOnly))
-            }
-        }
-    }
-
     /// How long a caller waits that did not say it, in milliseconds.
     private static let patienceMilliseconds: UInt64 = 3000
 
-    private func deadline(of request: UnsafePointer<RequestFrame>, now: UInt64) -> UInt64 {
+    func deadline(of request: UnsafePointer<RequestFrame>, now: UInt64) -> UInt64 {
         let timeout = UInt64(request.pointee.timeoutMilliseconds)
         return now + (timeout == 0 ? Self.patienceMilliseconds : timeout)
     }
@@ -382,25 +269,4 @@ struct StoredWrite {
     let isAlone: Bool
     /// Of the record in the log, where the answer waits for it.
     let ordinal: UInt64?
-}
-
-extension WriteCondition {
-    /// - Parameter record: what is in place, expired if its time is over.
-    func holds(for record: Record?) -> Bool {
-        let isPresent = record?.kind == .live
-        if isAbsent && isPresent { return false }
-        return version.isNone || isPresent && record?.version == version
-    }
-}
-
-extension GetResponse {
-    init(_ record: Record?, withMetadata: Bool, metadataOnly: Bool) {
-        let isLive = record?.kind == .live
-        self.init(value: isLive && !metadataOnly ? record?.value ?? [] : [], wasFound: isLive)
-        guard withMetadata || metadataOnly, let record else { return }
-        ttlMillisecondsRemaining = isLive ? record.ttlMilliseconds : 0
-        version = record.version
-        expiresAt = record.expiresAt
-        kind = record.kind
-    }
 }

@@ -1,0 +1,103 @@
+import KVSharding
+import KVWire
+
+/// Gets the records that a joining replica (R9) or a new primary (R6) lacks.
+extension ReplicationCoordinator {
+    /// What was on the disk is of no use once others go on without it, and no copy can spare anything by it.
+    mutating func forgetDiskIfPossible(_ shard: Int) {
+        let replica = replicas[shard - 1]
+        guard incarnation > 0, !replica.hasForgottenDisk, let view = replica.view, let map else { return }
+        let isWanted = !isLeaving && map.members(of: shard).contains(node)
+        if replica.joined == 0 ? isWanted : !replica.isComplete { return }
+        let isAwaited = (view.members + view.recovering).contains { $0.node == node && $0.incarnation < incarnation }
+        if isAwaited { return }
+        actions.append(.forgetDisk(shard))
+        change(shard) { $0.hasForgottenDisk = true }
+    }
+
+    mutating func copyIfNeeded(_ shard: Int) {
+        let replica = replicas[shard - 1]
+        guard replica.joined > 0, !replica.isComplete, !replica.isCopying, !replica.givesUp, let view = replica.view
+        else { return }
+        let sources = view.members.map(\.node).filter(isInContact)
+        guard now >= replica.copyAt, copyCount < Self.copiesMax, !sources.isEmpty else {
+            waiting.insert(shard)
+            return
+        }
+        let source = sources[(shard + replica.copyAttempts) % sources.count]
+        copyCount += 1
+        change(shard) { $0.isCopying = true }
+        actions.append(.copy(shard: shard, joined: replica.joined, source: source))
+    }
+
+    mutating func copied(_ shard: Int, joined: UInt64, _ result: Result<Void, RPCError>) {
+        guard replicas[shard - 1].joined == joined, replicas[shard - 1].isCopying else { return }
+        copyCount -= 1
+        change(shard) { [now] replica in
+            replica.isCopying = false
+            switch result {
+            case .success: replica.isComplete = true
+            case .failure(let error):
+                replica.copyAttempts += 1
+                // The source may not know the view yet.
+                replica.copyAt =
+                    now + (error.reason == .notReady ? Self.retryMilliseconds / 10 : Self.retryMilliseconds)
+                // R13: without memory it lets the others go on.
+                if error.reason == .memoryFull { replica.givesUp = true }
+            }
+        }
+        let attempts = replicas[shard - 1].copyAttempts
+        if case .failure(let error) = result, error.reason != .notReady || attempts > 8, attempts & (attempts - 1) == 0
+        {
+            let source = replicas[shard - 1].view?.primary?.node ?? ""
+            actions.append(.report(.copyFailed(shard: shard, source: source, error)))
+        }
+        mark(shard)
+    }
+
+    // MARK: A new primary (R6)
+
+    mutating func gatherIfNeeded(_ shard: Int) {
+        let replica = replicas[shard - 1]
+        guard isPrimary(replica), !replica.isReady, let view = replica.view else { return }
+        let isRecovery = !view.recovering.isEmpty
+        let others =
+            isRecovery
+            ? view.recovering.filter { $0.node != node || !replica.isFromDisk } : replica.others(than: node)
+        let missing = others.map(\.node).filter { !replica.gathered.contains($0) }
+        if missing.isEmpty {
+            change(shard) { $0.isReady = true }
+            // Behind the publication of this step, by which it decides.
+            if !isRecovery { actions.append(.settle(shard)) }
+            return
+        }
+        guard now >= replica.gatherAt else {
+            waiting.insert(shard)
+            return
+        }
+        for name in missing where !replica.gathering.contains(name) {
+            change(shard) { $0.gathering.insert(name) }
+            actions.append(.gather(shard: shard, view: view.number, node: name, isOfDisk: isRecovery))
+        }
+    }
+
+    mutating func gathered(_ shard: Int, view: UInt64, from name: String, isDone: Bool) {
+        change(shard) { [now] replica in
+            replica.gathering.remove(name)
+            if isDone { replica.gathered.insert(name) } else { replica.gatherAt = now + Self.retryMilliseconds / 10 }
+        }
+        mark(shard)
+    }
+
+    mutating func handedOver(_ shard: Int, view: UInt64) {
+        guard let known = replicas[shard - 1].view, view >= known.number, replicas[shard - 1].owesHandover else {
+            return
+        }
+        change(shard) { $0.owesHandover = false }
+        mark(shard)
+    }
+
+    func isPrimary(_ replica: Replica) -> Bool {
+        replica.joined > 0 && replica.view?.primary?.node == node && replica.view?.primary?.joined == replica.joined
+    }
+}

@@ -1,0 +1,179 @@
+import KVRegistry
+import KVSharding
+import KVWire
+
+/// Heartbeats carry grants (R7) and views, and show which nodes are silent (R8).
+extension ReplicationCoordinator {
+    mutating func look(at index: Int) {
+        let isSilent = isSilent(index)
+        if isSilent != peers[index].isSilent {
+            peers[index].isSilent = isSilent
+            markShards(of: peers[index].name)
+        }
+        let hasEnded = ended.contains(peers[index].process)
+        let wasExpected = peers[index].contactAt > 0 || now > peers[index].knownSince + 5 * times.lease
+        // Later than the shards go on: a node that only stutters is no news.
+        let heardAt = max(peers[index].contactAt, peers[index].knownSince, awakeAt)
+        let isLost = wasExpected && (hasEnded || now > heardAt + 2 * times.lease)
+        guard isLost != peers[index].isReported else { return }
+        peers[index].isReported = isLost
+        let silence = now - min(now, peers[index].heardAt)
+        let name = peers[index].name
+        actions.append(
+            .report(
+                isLost ? .peerLost(node: name, silentMilliseconds: silence, hasEnded: hasEnded) : .peerBack(node: name)
+            )
+        )
+    }
+
+    /// Of processes that do not answer, the system may know that they have ended: then nobody has to wait for them.
+    mutating func findEnded() {
+        guard now >= findEndedAt else { return }
+        var processes: Set<UInt64> = []
+        for shard in waiting.union(changing) {
+            for replica in replicas[shard - 1].view?.replicas ?? [] {
+                if replica.process != process && !ended.contains(replica.process) { processes.insert(replica.process) }
+            }
+        }
+        guard !processes.isEmpty else { return }
+        findEndedAt = now + Self.retryMilliseconds / 2
+        actions.append(.findEnded(processes.sorted()))
+    }
+
+    mutating func heartbeatEnded(_ name: String, sentAt: UInt64, _ result: Result<HeartbeatResponse, RPCError>)
+    {
+        let index = peer(name)
+        peers[index].isAsked = false
+        switch result {
+        case .failure(let error):
+            peers[index].askAt = now + times.heartbeat / 2
+            // The connection broke: perhaps the process has ended, which the system knows at once.
+            if error.code == .unavailable, peers[index].process > 0, !ended.contains(peers[index].process) {
+                actions.append(.findEnded([peers[index].process]))
+            }
+        case .success(let response):
+            let isNew = peers[index].process != response.process
+            heard(of: index, process: response.process)
+            if peers[index].contactAt == 0 { markAll() }
+            peers[index].contactAt = max(peers[index].contactAt, sentAt)
+            for entry in response.views where incarnation > 0 {
+                take(RegistryEntry(key: entry.key, value: entry.value, revision: entry.revision))
+            }
+            peers[index].knownChange = response.change
+            if response.isGranted {
+                // R7: it counts from the moment of the question.
+                let start = ablations.contains(.sentAt) ? now : sentAt
+                peers[index].grantUntil = max(peers[index].grantUntil, start + times.held)
+                hasNewGrants = true
+                peers[index].askAt = sentAt + times.heartbeat
+            } else {
+                peers[index].askAt = isNew || !response.views.isEmpty ? now : now + times.heartbeat / 4
+            }
+            if peers[index].hasRoom != response.hasRoom {
+                peers[index].hasRoom = response.hasRoom
+                markShards(of: name)
+            }
+            peers[index].flushedAt = sentAt - min(sentAt, response.unflushedMilliseconds)
+            let isDiskBehind = response.unflushedMilliseconds > 5 * times.lease
+            if peers[index].isDiskBehind != isDiskBehind {
+                peers[index].isDiskBehind = isDiskBehind
+                markShards(of: name)
+            }
+            noteClock(of: index, response.wallMilliseconds, sentAt: sentAt)
+            askForGrants()
+        }
+    }
+
+    /// For how long the disk of another member of this node's shards has not had everything, in milliseconds; less than
+    /// a few heartbeats count as nothing.
+    var longestUnflushed: UInt64 {
+        var longest = 5 * times.lease
+        for peer in peers where hasDisk(peer.name) {
+            let unflushed = now - min(now, peer.flushedAt ?? peer.knownSince)
+            let isMember = { (replica: Replica) in replica.joined > 0 && replica.view?.member(peer.name) != nil }
+            if unflushed > longest, replicas.contains(where: isMember) { longest = unflushed }
+        }
+        return longest > 5 * times.lease ? longest : 0
+    }
+
+    private mutating func noteClock(of index: Int, _ other: UInt64, sentAt: UInt64) {
+        let middle = wall - min(wall, (now - min(now, sentAt)) / 2)
+        let ahead = Int64(clamping: other) &- Int64(clamping: middle)
+        let wasOff = peers[index].clockAhead.magnitude > UInt64(Self.clockMilliseconds)
+        peers[index].clockAhead = ahead
+        if !wasOff, ahead.magnitude > UInt64(Self.clockMilliseconds) {
+            actions.append(.report(.clockDiffers(node: peers[index].name, milliseconds: ahead)))
+        }
+    }
+
+    mutating func askForGrants() {
+        guard incarnation > 0 else { return }
+        for index in peers.indices where !peers[index].isAsked && now >= peers[index].askAt {
+            peers[index].isAsked = true
+            let request = HeartbeatRequest(
+                node: node,
+                process: process,
+                incarnation: incarnation,
+                knownProcess: peers[index].process,
+                knownChange: peers[index].knownChange,
+                wallMilliseconds: wall
+            )
+            actions.append(.askForGrant(node: peers[index].name, request))
+        }
+    }
+
+    mutating func heartbeat(_ request: HeartbeatRequest) {
+        var response = HeartbeatResponse(
+            process: process,
+            incarnation: incarnation,
+            isGranted: false,
+            views: [],
+            change: changeCount,
+            wallMilliseconds: wall,
+            hasRoom: true
+        )
+        defer { actions.append(.answerHeartbeat(response)) }
+        // Names of strangers are not kept.
+        guard incarnation > 0, peerIndex[request.node] != nil else { return }
+        let index = peer(request.node)
+        heard(of: index, process: request.process)
+        let known = request.knownProcess == process ? request.knownChange : 0
+        let isBehind = request.knownProcess != process || known < changeCount
+        if isBehind {
+            response.views = replicas.compactMap { replica in
+                guard replica.change > known, let view = replica.view else { return nil }
+                return HeartbeatResponse.Entry(
+                    key: "shard/\(replica.shard)",
+                    value: view.json,
+                    revision: replica.revision
+                )
+            }
+        }
+        // R7: no grant for a replica that may not know who the others are.
+        let isRefused = isBehind && !ablations.contains(.behind) || peers[index].dropCount > 0 || isSilent(index)
+        if isRefused { return }
+        response.isGranted = true
+        peers[index].grant(request.process, until: now + times.lease, now: now)
+    }
+
+    private mutating func heard(of index: Int, process: UInt64) {
+        guard process != peers[index].process else { return }
+        peers[index].process = process
+        peers[index].knownChange = 0
+        peers[index].stuckUntil = 0
+        markShards(of: peers[index].name)
+    }
+
+    mutating func unanswered(_ name: String) {
+        let index = peer(name)
+        peers[index].stuckUntil = now + 2 * times.lease
+        markShards(of: name)
+    }
+
+    mutating func peer(_ name: String) -> Int {
+        if let index = peerIndex[name] { return index }
+        peers.append(Peer(name: name, now: now))
+        peerIndex[name] = peers.count - 1
+        return peers.count - 1
+    }
+}

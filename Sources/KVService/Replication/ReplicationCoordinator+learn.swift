@@ -1,0 +1,147 @@
+import KVRegistry
+import KVSharding
+
+/// Takes in what the registry says: the map, registrations and views.
+extension ReplicationCoordinator {
+    mutating func take(_ entry: RegistryEntry) {
+        let parts = entry.key.split(separator: "/", maxSplits: 1)
+        switch parts.first {
+        case "shard" where parts.count == 2:
+            guard let shard = Int(parts[1]), replicas.indices.contains(shard - 1),
+                entry.revision > replicas[shard - 1].revision, let view = ShardView(json: entry.value)
+            else { return }
+            learn(shard, view, revision: entry.revision)
+        case "node" where parts.count == 2:
+            guard let registration = NodeRegistration(json: entry.value) else { return }
+            take(registration, of: String(parts[1]), incarnation: entry.revision)
+        case "map":
+            guard entry.revision > epoch, let next = try? ShardMap(json: entry.value),
+                next.numShards == replicas.count
+            else { return }
+            map = next
+            epoch = entry.revision
+            for name in next.nodeNames where name != node { _ = peer(name) }
+            markAll()
+        default: break
+        }
+    }
+
+    private mutating func take(_ registration: NodeRegistration, of name: String, incarnation number: UInt64) {
+        guard number > registrations[name]?.incarnation ?? 0 else { return }
+        registrations[name] = Registration(node: registration, incarnation: number)
+        if name == node {
+            if registration.process == process { incarnation = number } else if incarnation > 0 { isReplaced = true }
+            markAll()
+        } else {
+            _ = peer(name)
+            markShards(of: name)
+        }
+    }
+
+    /// A newer view of a shard: this node's replica becomes what the view says.
+    mutating func learn(_ shard: Int, _ view: ShardView, revision: UInt64) {
+        let old = replicas[shard - 1].view
+        guard view.number > old?.number ?? 0 else {
+            if view == old { replicas[shard - 1].revision = max(revision, replicas[shard - 1].revision) }
+            return
+        }
+        setDropping(shard, [])
+        changeCount += 1
+        for replica in view.replicas where replica.node != node { _ = peer(replica.node) }
+        let wasPrimary = isPrimary(replicas[shard - 1])
+        let mine = view.replica(node).flatMap { $0.incarnation == incarnation && incarnation > 0 ? $0 : nil }
+        let joined = mine?.joined ?? 0
+        if joined != replicas[shard - 1].joined { replace(shard, joined: joined, view) }
+        change(shard) { [changeCount, now, node] replica in
+            replica.view = view
+            replica.revision = revision
+            replica.change = changeCount
+            replica.learnedAt = now
+            replica.isInDoubt = false
+            replica.givenUp = []
+            if joined > 0, view.member(node) != nil, replica.memberSince == 0 {
+                replica.isComplete = true
+                replica.memberSince = now
+            }
+        }
+        let isNowPrimary = isPrimary(replicas[shard - 1])
+        change(shard) { [ablations] replica in
+            // R6: it decides nothing before it knows what the others have taken.
+            if isNowPrimary && !wasPrimary {
+                replica.isReady = view.began == view.number && view.recovering.isEmpty || ablations.contains(.gather)
+                replica.gathered = []
+                replica.gathering = []
+                replica.gatherAt = 0
+            }
+            replica.owesHandover = wasPrimary && !isNowPrimary && joined > 0
+        }
+        if isNowPrimary, view.recovering.isEmpty, old?.recovering.isEmpty == false { actions.append(.settle(shard)) }
+        report(shard, view, after: old, joined: joined)
+        mark(shard)
+    }
+
+    /// This node's replica ends, and another one begins, or none (R10).
+    private mutating func replace(_ shard: Int, joined: UInt64, _ view: ShardView) {
+        let old = replicas[shard - 1]
+        if old.joined > 0 {
+            actions.append(.drop(shard))
+            published[shard - 1] = nil
+        }
+        // One that joins leaves its disk to the primary, which merges it.
+        let isFromDisk = view.member(node) != nil && view.recovering.contains { $0.node == node }
+        if joined > 0 {
+            let isAfterLoss = view.began == joined && old.view?.members.isEmpty == false
+            actions.append(.host(shard, fromDisk: isFromDisk, afterLoss: isAfterLoss))
+        }
+        if old.isCopying { copyCount -= 1 }
+        change(shard) { [times, now] replica in
+            var next = Replica(shard: shard)
+            next.view = old.view
+            next.hasForgottenDisk = old.hasForgottenDisk
+            next.joined = joined
+            next.isFromDisk = isFromDisk
+            // Where the shard began empty there is nothing to copy.
+            next.isComplete = joined > 0 && view.began == joined
+            if joined == 0 && old.joined > 0 {
+                let wasLong = old.memberSince > 0 && now > old.memberSince + times.rejoin.upperBound
+                next.joinPause =
+                    wasLong ? 0 : min(times.rejoin.upperBound, max(times.rejoin.lowerBound, 2 * old.joinPause))
+                next.joinAt = old.memberSince > 0 && wasLong ? 0 : now + next.joinPause
+            } else {
+                next.joinPause = old.joinPause
+            }
+            replica = next
+        }
+    }
+
+    private mutating func report(_ shard: Int, _ view: ShardView, after old: ShardView?, joined: UInt64) {
+        let isMember = joined > 0 && view.member(node) != nil
+        let wasReplica = old?.replica(node)?.incarnation == incarnation
+        if isMember, view.began == view.number, let lost = old?.members, !lost.isEmpty {
+            let loss = RecordLoss(nodes: lost.map(\.node).sorted(), disks: view.recovering.map(\.node).sorted())
+            if isPrimary(replicas[shard - 1]) { note(loss, of: shard) }
+            self.lost[loss, default: []].append(shard)
+        } else if isMember && old?.member(node)?.joined != joined {
+            actions.append(.report(.serving(shard: shard, view: view.number, members: view.members.map(\.node))))
+        } else if joined == 0 && wasReplica {
+            let isWanted = map?.members(of: shard).contains(node) == true && !isLeaving
+            if isWanted {
+                dropped.append(shard)
+            } else {
+                actions.append(.report(.left(shard: shard, view: view.number)))
+            }
+        }
+    }
+
+    /// One event for all shards of a step.
+    mutating func reportTogether() {
+        if !dropped.isEmpty { actions.append(.report(.wasDropped(shards: dropped.sorted()))) }
+        for (loss, shards) in lost.sorted(by: { $0.value[0] < $1.value[0] }) {
+            actions.append(.report(.lost(shards: shards.sorted(), loss)))
+        }
+        dropped = []
+        lost = [:]
+    }
+
+    mutating func change(_ shard: Int, _ body: (inout Replica) -> Void) { body(&replicas[shard - 1]) }
+}

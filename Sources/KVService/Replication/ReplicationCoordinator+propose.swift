@@ -1,0 +1,77 @@
+import KVRegistry
+import KVSharding
+
+/// Writes the next views to the registry, by compare-and-set (R2).
+extension ReplicationCoordinator {
+    /// All changes of views go out in one write; the next ones wait for its end.
+    mutating func propose() {
+        guard !isProposing, !changing.isEmpty else { return }
+        guard now >= proposeAt else {
+            waiting.formUnion(changing)
+            return
+        }
+        var changes: [RegistryChange] = []
+        for shard in changing.sorted() {
+            let replica = replicas[shard - 1]
+            guard case .change(let next) = decide(replica) else {
+                // Time has passed since it was marked.
+                waiting.insert(shard)
+                continue
+            }
+            changes.append(RegistryChange(key: "shard/\(shard)", expected: replica.revision, value: next.json))
+            proposed.append((shard, next))
+            change(shard) { $0.isProposed = true }
+            // R8: a replica that is about to be dropped gets no grant any more, even if the answer is lost.
+            if !ablations.contains(.regrant) {
+                setDropping(shard, Set(replica.view?.replicas.filter { !next.replicas.contains($0) }.map(\.node) ?? []))
+            }
+            publish(shard)
+        }
+        changing = []
+        guard !changes.isEmpty else { return }
+        isProposing = true
+        actions.append(.replace(changes))
+    }
+
+    mutating func replaced(_ result: Result<[RegistryOutcome], RegistryError>) {
+        let sent = proposed
+        proposed = []
+        isProposing = false
+        for (shard, _) in sent {
+            change(shard) { $0.isProposed = false }
+            mark(shard)
+        }
+        switch result {
+        case .success(let outcomes):
+            if hasRegistryFailed { actions.append(.report(.registryBack)) }
+            hasRegistryFailed = false
+            for ((shard, view), outcome) in zip(sent, outcomes) {
+                switch outcome {
+                case .written(let revision): learn(shard, view, revision: revision)
+                case .conflict(let entry):
+                    setDropping(shard, [])
+                    if let entry { take(entry) }
+                }
+            }
+        case .failure(let error):
+            proposeAt = now + Self.retryMilliseconds
+            if !hasRegistryFailed { actions.append(.report(.registryFailed(error.message))) }
+            hasRegistryFailed = true
+            for (shard, _) in sent {
+                if error.isInDoubt { change(shard) { $0.isInDoubt = true } } else { setDropping(shard, []) }
+            }
+            actions.append(.readRegistry)
+        }
+    }
+
+    mutating func setDropping(_ shard: Int, _ names: Set<String>) {
+        for name in replicas[shard - 1].dropping.subtracting(names) where name != node {
+            peers[peer(name)].dropCount -= 1
+        }
+        for name in names.subtracting(replicas[shard - 1].dropping) where name != node {
+            peers[peer(name)].dropCount += 1
+        }
+        if names.contains(node) || replicas[shard - 1].dropping.contains(node) { hasNewGrants = true }
+        change(shard) { $0.dropping = names }
+    }
+}

@@ -1,0 +1,84 @@
+import KVSharding
+import KVWire
+
+/// What requests see of a shard: its role, its view and its lease.
+extension ReplicationCoordinator {
+    mutating func publish(_ shard: Int) {
+        let replica = replicas[shard - 1]
+        let redirect = clientView(replica)
+        guard replica.joined > 0, let view = replica.view else {
+            let publication = Publication(redirect: redirect)
+            if published[shard - 1] != publication { actions.append(.publish(shard, publication)) }
+            published[shard - 1] = publication
+            return
+        }
+        let others = replica.others(than: node).map(\.node)
+        let isMember = view.member(node) != nil && view.recovering.isEmpty
+        let publication = Publication(
+            role: ReplicaRole(
+                isMember: isMember,
+                isPrimary: isMember && isPrimary(replica) && replica.isReady && !replica.dropping.contains(node),
+                isFull: others.contains { !peers[peerIndex[$0]!].hasRoom }
+            ),
+            view: view.number,
+            others: others,
+            withoutDisk: others.filter { !hasDisk($0) || peers[peerIndex[$0]!].isDiskBehind },
+            redirect: redirect
+        )
+        if published[shard - 1] == publication { return }
+        // A lease that other replicas had a part in is none for these.
+        leases[shard - 1] = 0
+        hasNewGrants = true
+        actions.append(.lease(shard, until: 0))
+        published[shard - 1] = publication
+        actions.append(.publish(shard, publication))
+    }
+
+    /// R7: a member reads as long as every other replica lets it.
+    mutating func renewLeases() {
+        guard hasNewGrants else { return }
+        hasNewGrants = false
+        for replica in replicas where replica.joined > 0 {
+            let until = leaseEnd(replica)
+            guard until != leases[replica.shard - 1] else { continue }
+            leases[replica.shard - 1] = until
+            actions.append(.lease(replica.shard, until: until))
+        }
+    }
+
+    private func leaseEnd(_ replica: Replica) -> UInt64 {
+        guard let view = replica.view, view.member(node) != nil, view.recovering.isEmpty,
+            !replica.dropping.contains(node), !isReplaced
+        else { return 0 }
+        if view.replicas.count == 1 { return ShardTable.alone }
+        if ablations.contains(.lease) { return ShardTable.alone - 1 }
+        var until = UInt64.max
+        for other in view.replicas where other.node != node {
+            until = min(until, peers[peerIndex[other.node]!].grantUntil)
+        }
+        return until
+    }
+
+    /// What clients are told of a shard's owners.
+    func clientView(_ replica: Replica) -> View {
+        func member(_ name: String, _ incarnation: UInt64) -> View.Member {
+            let address = map?.nodes[name] ?? registrations[name]?.node.address
+            return View.Member(
+                node: name,
+                address: address?.host ?? "",
+                port: UInt16(clamping: address?.port ?? 0),
+                incarnation: incarnation
+            )
+        }
+        guard let view = replica.view, !view.members.isEmpty else {
+            let wanted = map?.members(of: replica.shard) ?? []
+            return View(shard: replica.shard, number: 0, members: wanted.map { member($0, 0) })
+        }
+        return View(
+            shard: replica.shard,
+            number: view.number,
+            members: view.members.map { member($0.node, $0.incarnation) },
+            joining: view.joining.map { member($0.node, $0.incarnation) }
+        )
+    }
+}
