@@ -6,8 +6,8 @@ import Testing
 struct DirectoryRegistryTests {
     private let folder = TemporaryFolder()
 
-    private func open(isFlushed: Bool = false) throws -> DirectoryRegistry {
-        try DirectoryRegistry(path: folder.path, isFlushed: isFlushed)
+    private func open() throws -> DirectoryRegistry {
+        try DirectoryRegistry(path: folder.path)
     }
 
     @Test func oldFilesGo() async throws {

@@ -3,7 +3,7 @@ import Testing
 
 /// What every registry does.
 @Suite(.serialized) struct RegistryTests {
-    enum Kind: CaseIterable { case directory, flushedDirectory, etcd }
+    enum Kind: CaseIterable { case directory, etcd }
 
     /// A registry that two processes use.
     private final class Shared {
@@ -16,7 +16,7 @@ import Testing
             server = kind == .etcd ? try await EtcdServer() : nil
             let (server, path) = (server, folder.path)
             func open() throws -> any Registry {
-                try server?.registry() ?? DirectoryRegistry(path: path, isFlushed: kind == .flushedDirectory)
+                try server?.registry() ?? DirectoryRegistry(path: path)
             }
             (one, other) = (try open(), try open())
         }

@@ -9,13 +9,11 @@ package final class DirectoryRegistry: Registry {
     /// Holds this process' lock, for as long as the process lives.
     private let own = Mutex<(process: UInt64, node: String)?>(nil)
 
-    /// - Parameters:
-    ///   - path: a directory of its own, on a local disk.
-    ///   - isFlushed: writes survive a power failure. Otherwise the last half a minute of them may be lost in one.
-    package init(path: String, isFlushed: Bool = false) throws(RegistryError) {
+    /// - Parameter path: a directory of its own, on a local disk.
+    package init(path: String) throws(RegistryError) {
         let folders = try RegistryFolders(path: path)
         location = RegistryLocation.resolved(path) ?? path
-        log = Mutex(WriteLog(head: folders.head, writes: folders.writes, isFlushed: isFlushed))
+        log = Mutex(WriteLog(head: folders.head, writes: folders.writes))
         nodes = NodeLocks(folder: folders.nodes)
     }
 

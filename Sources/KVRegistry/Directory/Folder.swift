@@ -67,14 +67,14 @@ final class Folder: Sendable {
         }
     }
 
-    /// - Parameter flushed: the new name is on disk when this returns.
+    /// The new name is on disk when this returns.
     /// - Returns: whether there was a file of the old name.
-    func rename(_ old: String, to new: String, flushed: Bool) throws(RegistryError) -> Bool {
+    func rename(_ old: String, to new: String) throws(RegistryError) -> Bool {
         guard renameat(descriptor, old, descriptor, new) == 0 else {
             if errno == ENOENT { return false }
             throw failure("rename", old)
         }
-        if !flushed || fsync(descriptor) == 0 { return true }
+        if fsync(descriptor) == 0 { return true }
         var error = failure("flush", new)
         error.isInDoubt = true
         throw error

@@ -13,8 +13,6 @@ struct WriteLog: ~Copyable {
 
     private let head: Folder
     private let writes: Folder
-    /// Each write is on disk before it counts.
-    private let isFlushed: Bool
 
     /// As of the write `newest`.
     private(set) var table = RegistryTable()
@@ -22,10 +20,9 @@ struct WriteLog: ~Copyable {
     /// How many bytes of changes may follow before everything is written anew.
     private var room = 0
 
-    init(head: Folder, writes: Folder, isFlushed: Bool) {
+    init(head: Folder, writes: Folder) {
         self.head = head
         self.writes = writes
-        self.isFlushed = isFlushed
     }
 
     /// Brings `table` up to what was written before this call, or later.
@@ -61,9 +58,9 @@ struct WriteLog: ~Copyable {
             file = WriteFile(previous: nil, entries: whole.entries(since: 0))
         }
         let bytes = file.bytes
-        // On its content depends all that follows: it survives a power failure in any case.
-        try writes.create("\(name)", bytes, flushed: isWhole || isFlushed)
-        guard try head.rename("\(previous)", to: "\(name)", flushed: isFlushed) else {
+        // R10: after a power cut the last view says whose disks have all records.
+        try writes.create("\(name)", bytes, flushed: true)
+        guard try head.rename("\(previous)", to: "\(name)") else {
             writes.remove("\(name)")
             return false
         }
