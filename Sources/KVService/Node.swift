@@ -171,6 +171,11 @@ package final class Node: Sendable {
     /// Where the requests for a shard go; nil = the node does not know yet.
     func publication(of shard: Int) -> Publication? { publications.withLock { $0[shard - 1] } }
 
+    /// The view and the other replicas of a shard; nil = this node is not its primary.
+    func followers(of shard: Int) -> (view: UInt64, others: [String])? {
+        publications.withLock { $0[shard - 1].flatMap { $0.role.isPrimary ? ($0.view, $0.others) : nil } }
+    }
+
     func setPublication(of shard: Int, _ publication: Publication) {
         publications.withLock { $0[shard - 1] = publication }
     }

@@ -46,7 +46,7 @@ extension NodeHandler {
 
     /// R2: a replica stores only what is meant for the view that it knows.
     func store(_ request: StoreRequest, _ frame: RequestFrame, now: UInt64, _ output: OutputBuffer) {
-        for notice in request.committed { node.commit(notice) }
+        node.commit(request.committed)
         let lossCount = node.log?.records.lossCount ?? 0
         var response = StoreResponse()
         for index in request.entries.indices where !store(request.entries[index], now: now) {

@@ -4,9 +4,13 @@ internal import CProtobufC
 /// The memory behind one outgoing C message: what its pointers point at lives as long as this. For the messages off
 /// the hot path; `ResponseWriter` and the request encoders need none.
 final class MessageBuilder {
-    private var allocations: [UnsafeMutableRawPointer] = []
+    /// Small parts share a block of this size.
+    private static let blockBytes = 1000
+    private var blocks: [UnsafeMutableRawPointer] = []
+    /// The unused end of the last shared block.
+    @exclusivity(unchecked) private var room = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
-    deinit { for allocation in allocations { allocation.deallocate() } }
+    deinit { for block in blocks { block.deallocate() } }
 
     func make<Message>(_ initialize: (UnsafeMutablePointer<Message>?) -> Void) -> UnsafeMutablePointer<Message> {
         let message = allocate(Message.self, count: 1)
@@ -47,11 +51,18 @@ final class MessageBuilder {
     }
 
     private func allocate<T>(_ type: T.Type, count: Int) -> UnsafeMutablePointer<T> {
-        let memory = UnsafeMutableRawPointer.allocate(
-            byteCount: max(1, count * MemoryLayout<T>.stride),
-            alignment: MemoryLayout<T>.alignment
-        )
-        allocations.append(memory)
-        return memory.bindMemory(to: type, capacity: count)
+        allocate(bytes: (count * MemoryLayout<T>.stride + 8) & ~7).bindMemory(to: type, capacity: count)
+    }
+
+    /// - Parameter bytes: a multiple of 8, above 0.
+    private func allocate(bytes: Int) -> UnsafeMutableRawPointer {
+        if bytes > room.count {
+            let block = UnsafeMutableRawPointer.allocate(byteCount: max(bytes, Self.blockBytes), alignment: 8)
+            blocks.append(block)
+            if bytes >= Self.blockBytes { return block }
+            room = UnsafeMutableRawBufferPointer(start: block, count: Self.blockBytes)
+        }
+        defer { room = UnsafeMutableRawBufferPointer(rebasing: room[bytes...]) }
+        return room.baseAddress!
     }
 }

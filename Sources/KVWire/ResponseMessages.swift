@@ -105,6 +105,7 @@ package struct MutationResponse: Message, Hashable {
     package var maxEncodedBytes: Int { 48 }
 
     package func encode(to bytes: UnsafeMutableRawPointer) -> Int {
+        if self == MutationResponse() { return 0 }
         var message = Kv__SetResponse()
         kv__set_response__init(&message)
         message.current_version_time = current.time

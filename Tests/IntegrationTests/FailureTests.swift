@@ -114,5 +114,21 @@ extension ProcessTests {
                     == (0..<100).map { "value\($0)" }
             )
         }
+
+        @Test func aBatchOfWritesMayBeLargerThanOneRequest() async throws {
+            let limits = ["--max-key-bytes", "100", "--max-value-bytes", "1000"]
+            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], options: limits)
+            try await cluster.waitReady()
+            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let value = String(repeating: "x", count: 1000)
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                for number in 0..<200 {
+                    group.addTask { _ = try await client.set("key\(number)", value, timeout: .seconds(20)) }
+                }
+                try await group.waitForAll()
+            }
+            await client.close()
+            #expect(!cluster.logs.contains("went on without"), "\(cluster.logs)")
+        }
     }
 }

@@ -77,6 +77,7 @@ extension Node {
             var next = write
             if error.reason == .indeterminate { next.isInDoubt = true }
             carryLater(next)
+        case .failure(let error) where write.isInDoubt: giveUp(write, error.message)
         case .failure(let error): write.address.send(error)
         }
     }

@@ -30,7 +30,7 @@ extension Node {
         let timeout = UInt32(clamping: min(times.silence, max(1, left)))
         surroundings.send(request, to: primary.node, timeoutMilliseconds: timeout) { result in
             if case .success(let response) = result, let record = response.record {
-                self.commit(StoreRequest.Committed(shard: shard, key: key, version: record.version))
+                self.commit([StoreRequest.Committed(shard: shard, key: key, version: record.version)])
             }
             take(result.map(\.record))
         }

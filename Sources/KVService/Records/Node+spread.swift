@@ -8,20 +8,21 @@ extension Node {
     private static let retryMilliseconds: UInt64 = 10
     /// How long the others may take a committed record for one that may not be.
     private static let flushMilliseconds: UInt64 = 2
-    private static let settledAtOnce = 256
+
+    /// The size at which a message ends, unless its only record is larger.
+    private var messageBytes: Int { min(256 << 10, limits.maxPayloadBytes - StoreRequest.partBytes) }
 
     func spread(_ spreads: [Spread]) {
-        var batches: [String: [Spread]] = [:]
+        var batches = NodeLists<Spread.Round>()
         for spread in spreads {
-            guard let publication = publication(of: spread.shard), publication.role.isPrimary else {
-                end(spread, .moved)
+            guard let (view, others) = followers(of: spread.shard) else {
+                end([spread], isCommitted: false)
                 continue
             }
-            spread.begin(view: publication.view, others: publication.others)
-            if publication.others.isEmpty { end(spread, .committed) }
-            for name in publication.others { batches[name, default: []].append(spread) }
+            batches.append(spread.begin(view: view, others: others), for: others)
+            if others.isEmpty { end([spread], isCommitted: true) }
         }
-        for (name, batch) in batches.sorted(by: { $0.key < $1.key }) { store(batch, at: name) }
+        for (name, rounds) in batches.lists { store(rounds, at: name) }
     }
 
     /// Spreads a record that others may wait for too.
@@ -31,10 +32,12 @@ extension Node {
         isDurable: Bool = false,
         _ completion: @escaping @Sendable (Spread.Outcome) -> Void
     ) -> Spread? {
-        let key = Spreading.Key(shard: shard, key: record.key, version: record.version)
+        let key = Spreading.key(of: record)
         return spreading.withLock { spreading in
             // A reader does not wait for disks.
-            if let running = spreading.running[key], running.isDurable == isDurable, running.join(completion) {
+            if let running = spreading.running[key], running.isDurable == isDurable,
+                running.record?.version == record.version, running.record?.key == record.key, running.join(completion)
+            {
                 return nil
             }
             let spread = Spread(shard: shard, record: record, isDurable: isDurable, completion)
@@ -43,109 +46,126 @@ extension Node {
         }
     }
 
-    private func store(_ spreads: [Spread], at name: String) {
+    private func store(_ rounds: [Spread.Round], at name: String) {
+        var rounds = rounds
         // What waits for a disk holds up nothing else.
-        let groups = Dictionary(grouping: spreads, by: \.needsDisks)
-        if let group = groups[false] { store(group, at: name, isDurable: false) }
-        if let group = groups[true] { store(group, at: name, isDurable: true) }
+        let durable = rounds.partition(by: \.spread.needsDisks)
+        rounds[..<durable].forEachPart(ofAtMost: messageBytes, \.bytes) { store($0, at: name, isDurable: false) }
+        rounds[durable...].forEachPart(ofAtMost: messageBytes, \.bytes) { store($0, at: name, isDurable: true) }
     }
 
-    private func store(_ spreads: [Spread], at name: String, isDurable: Bool) {
+    private func store(_ rounds: ArraySlice<Spread.Round>, at name: String, isDurable: Bool) {
         let now = surroundings.now
-        let views = spreads.map(\.view)
-        let request = StoreRequest(
-            entries: zip(spreads, views).map { spread, view in
-                StoreRequest.Entry(shard: spread.shard, view: view, record: spread.record?.leaving(now: now))
+        var request = StoreRequest(
+            entries: rounds.map {
+                StoreRequest.Entry(shard: $0.spread.shard, view: $0.view, record: $0.spread.record?.leaving(now: now))
             },
-            committed: spreading.withLock { $0.committed.removeValue(forKey: name) ?? [] },
+            committed: spreading.withLock { $0.committed.remove(name) },
             isDurable: isDurable
         )
-        surroundings.send(request, to: name, timeoutMilliseconds: UInt32(times.silence)) { result in
+        if request.maxEncodedBytes > messageBytes {
+            tell(name, committed: request.committed)
+            request.committed = []
+        }
+        if isDurable { watchView(of: Array(rounds), until: now + times.flush) }
+        let timeout = UInt32(isDurable ? times.flush : times.silence)
+        surroundings.send(request, to: name, timeoutMilliseconds: timeout) { result in
             switch result {
             case .success(let response):
-                let refused = Set(response.refused)
-                for (index, spread) in spreads.enumerated() where !refused.contains(index) {
-                    if spread.acknowledged(by: name, view: views[index]) { self.end(spread, .committed) }
+                let places = Set(response.refused)
+                var (done, refused) = ([Spread](), [Spread.Round]())
+                for (place, round) in rounds.enumerated() {
+                    if places.contains(place) {
+                        refused.append(round)
+                    } else if round.acknowledge() {
+                        done.append(round.spread)
+                    }
                 }
-                if !refused.isEmpty { self.storeAgain(spreads, views, at: name) }
+                self.end(done, isCommitted: true)
+                self.storeAgain(refused, at: name)
             case .failure(let error):
-                // R8: who answers heartbeats, but takes no records, is dropped all the same.
-                if error.code == .deadlineExceeded { self.step(.unanswered(node: name)) }
-                if isDurable, error.code == .failedPrecondition { for spread in spreads { spread.goOnInMemory() } }
-                self.storeAgain(spreads, views, at: name)
+                let open = rounds.filter(\.isOpen)
+                // R8: a replica that answers heartbeats, but takes no records, is dropped all the same.
+                let isStuck = error.code == .deadlineExceeded || error.code == .invalidArgument
+                if isStuck, !open.isEmpty { self.step(.unanswered(node: name)) }
+                if isDurable, error.code == .failedPrecondition { for round in open { round.spread.goOnInMemory() } }
+                self.storeAgain(open, at: name)
             }
         }
     }
 
     /// After a moment: the replica may not know the view yet, or the view may change.
-    private func storeAgain(_ spreads: [Spread], _ views: [UInt64], at name: String) {
-        let missing = zip(spreads, views).filter { $0.isMissing(at: name, view: $1) }
-        guard !missing.isEmpty else { return }
-        surroundings.after(milliseconds: Self.retryMilliseconds) {
-            var same: [Spread] = []
-            var moved: [Spread] = []
-            for (spread, view) in missing where spread.isMissing(at: name, view: view) {
-                let publication = self.publication(of: spread.shard)
-                if publication?.role.isPrimary == true && publication?.view == view {
-                    same.append(spread)
-                } else {
-                    moved.append(spread)
-                }
-            }
-            if !same.isEmpty { self.store(same, at: name) }
-            if !moved.isEmpty { self.spread(moved) }
+    private func storeAgain(_ rounds: [Spread.Round], at name: String) {
+        guard !rounds.isEmpty else { return }
+        surroundings.after(milliseconds: Self.retryMilliseconds) { self.store(self.renewOutdated(rounds), at: name) }
+    }
+
+    /// A disk may take longer than a failover: the records do not wait for a replica that is dropped meanwhile.
+    private func watchView(of rounds: [Spread.Round], until end: UInt64) {
+        guard !rounds.isEmpty, surroundings.now < end else { return }
+        surroundings.after(milliseconds: times.heartbeat / 4) {
+            self.watchView(of: self.renewOutdated(rounds), until: end)
         }
     }
 
-    private func end(_ spread: Spread, _ outcome: Spread.Outcome) {
-        var outcome = outcome
-        if case .committed = outcome, spread.isDurable, !spread.needsDisks { outcome = .committedInMemory }
-        if let record = spread.record {
-            if case .moved = outcome {} else { commit(record, of: spread.shard) }
-            let key = Spreading.Key(shard: spread.shard, key: record.key, version: record.version)
-            spreading.withLock { if $0.running[key] === spread { $0.running[key] = nil } }
-        }
-        spread.end(outcome)
+    /// R2: records whose view has changed begin anew.
+    /// - Returns: the rounds that go on.
+    private func renewOutdated(_ rounds: [Spread.Round]) -> [Spread.Round] {
+        spread(rounds.filter { $0.isOpen && followers(of: $0.spread.shard)?.view != $0.view }.map(\.spread))
+        return rounds.filter(\.isOpen)
     }
 
-    private func commit(_ record: Record, of shard: Int) {
-        commit(StoreRequest.Committed(shard: shard, key: record.key, version: record.version))
-        let others = publication(of: shard)?.others ?? []
-        guard !others.isEmpty else { return }
+    private func end(_ spreads: [Spread], isCommitted: Bool) {
+        guard !spreads.isEmpty else { return }
+        var notices: [StoreRequest.Committed] = []
+        notices.reserveCapacity(spreads.count)
         let mustPlan = spreading.withLock { spreading in
-            for name in others {
-                let notice = StoreRequest.Committed(shard: shard, key: record.key, version: record.version)
-                spreading.committed[name, default: []].append(notice)
+            for spread in spreads {
+                guard let record = spread.record else { continue }
+                spreading.running[Spreading.key(of: record)] = nil
+                guard isCommitted else { continue }
+                let notice = StoreRequest.Committed(shard: spread.shard, key: record.key, version: record.version)
+                notices.append(notice)
+                spreading.committed.append(notice, for: spread.others)
             }
             defer { spreading.isFlushPlanned = true }
             return !spreading.isFlushPlanned
         }
+        commit(notices)
+        for spread in spreads { spread.end(isCommitted: isCommitted) }
         if mustPlan { surroundings.after(milliseconds: Self.flushMilliseconds) { self.flushCommitted() } }
     }
 
     private func flushCommitted() {
         let notices = spreading.withLock { spreading in
             spreading.isFlushPlanned = false
-            defer { spreading.committed = [:] }
+            defer { spreading.committed = NodeLists() }
             return spreading.committed
         }
-        for (name, committed) in notices.sorted(by: { $0.key < $1.key }) {
-            let request = StoreRequest(entries: [], committed: committed)
-            // Lost, it costs a question to the primary when somebody reads the record there.
+        for (name, committed) in notices.lists { tell(name, committed: committed) }
+    }
+
+    /// A lost notice costs a question to the primary when a client reads the record there.
+    private func tell(_ name: String, committed: [StoreRequest.Committed]) {
+        let bytes = { (notice: StoreRequest.Committed) in StoreRequest.partBytes + notice.key.count }
+        committed[...].forEachPart(ofAtMost: messageBytes, bytes) { part in
+            let request = StoreRequest(entries: [], committed: Array(part))
             surroundings.send(request, to: name, timeoutMilliseconds: UInt32(times.silence)) { _ in }
         }
     }
 
-    /// All replicas have this record, or something newer.
-    func commit(_ notice: StoreRequest.Committed) {
+    /// All replicas have these records, or something newer.
+    func commit(_ notices: [StoreRequest.Committed]) {
         withStores {
-            guard isShard(notice.shard), let store = table[notice.shard].store?.takeUnretainedValue() else { return }
-            notice.key.withUnsafeBytes { key in
-                let hash = pool.hash(key)
-                let stripe = store.stripe(hash)
-                stripe.lock()
-                stripe.commit(key: key, hash: hash, version: notice.version)
-                stripe.unlock()
+            for notice in notices where isShard(notice.shard) {
+                guard let store = table[notice.shard].store?.takeUnretainedValue() else { continue }
+                notice.key.withUnsafeBytes { key in
+                    let hash = pool.hash(key)
+                    let stripe = store.stripe(hash)
+                    stripe.lock()
+                    stripe.commit(key: key, hash: hash, version: notice.version)
+                    stripe.unlock()
+                }
             }
         }
     }
@@ -167,6 +187,22 @@ extension Node {
             if let next { surroundings.after(milliseconds: 1) { settle(from: next) } }
         }
         settle(from: .start)
+    }
+}
+
+extension ArraySlice {
+    /// Cuts the elements into runs whose sizes add up to at most `limit`. A larger element is a run of its own.
+    fileprivate func forEachPart(ofAtMost limit: Int, _ size: (Element) -> Int, _ body: (Self) -> Void) {
+        var (start, total) = (startIndex, 0)
+        for index in indices {
+            let size = size(self[index])
+            if index > start, total + size > limit {
+                body(self[start..<index])
+                (start, total) = (index, 0)
+            }
+            total += size
+        }
+        if start < endIndex { body(self[start...]) }
     }
 }
 

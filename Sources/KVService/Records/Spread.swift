@@ -16,11 +16,34 @@ final class Spread: Sendable {
     }
 
     private struct State {
-        var view: UInt64 = 0
-        var missing: Set<String> = []
+        var others: [String] = []
+        /// Counts the beginnings. In each round, each of the others acknowledges at most once.
+        var round = 0
+        var missingCount = 0
         var isOver = false
         var isDiskMissing = false
-        var completions: [@Sendable (Outcome) -> Void]
+        var joined: [@Sendable (Outcome) -> Void] = []
+    }
+
+    /// The record's way to the replicas of one view.
+    struct Round: Sendable {
+        let spread: Spread
+        let view: UInt64
+        fileprivate let number: Int
+
+        var bytes: Int { StoreRequest.partBytes + (spread.record?.bytes ?? 0) }
+
+        /// The spread has neither ended nor begun anew.
+        var isOpen: Bool { spread.state.withLock { !$0.isOver && $0.round == number } }
+
+        /// One more replica has the record. True = it was the last one.
+        func acknowledge() -> Bool {
+            spread.state.withLock { state in
+                guard !state.isOver, state.round == number else { return false }
+                state.missingCount -= 1
+                return state.missingCount == 0
+            }
+        }
     }
 
     let shard: Int
@@ -28,25 +51,26 @@ final class Spread: Sendable {
     let record: Record?
     /// The replicas answer when it is on their disks.
     let isDurable: Bool
-    private let state: Mutex<State>
+    private let completion: @Sendable (Outcome) -> Void
+    private let state = Mutex(State())
 
     init(shard: Int, record: Record?, isDurable: Bool = false, _ completion: @escaping @Sendable (Outcome) -> Void) {
         self.shard = shard
         self.record = record
         self.isDurable = isDurable
-        state = Mutex(State(completions: [completion]))
+        self.completion = completion
     }
 
     /// Others wait for the same; false = it is over.
     func join(_ completion: @escaping @Sendable (Outcome) -> Void) -> Bool {
         state.withLock { state in
-            if !state.isOver { state.completions.append(completion) }
+            if !state.isOver { state.joined.append(completion) }
             return !state.isOver
         }
     }
 
-    /// The view in which acknowledgements count now.
-    var view: UInt64 { state.withLock { $0.view } }
+    /// The other replicas of its last round.
+    var others: [String] { state.withLock { $0.others } }
 
     /// The replicas are asked for their disks.
     var needsDisks: Bool { isDurable && !state.withLock { $0.isDiskMissing } }
@@ -55,46 +79,53 @@ final class Spread: Sendable {
     func goOnInMemory() { state.withLock { $0.isDiskMissing = true } }
 
     /// Begins in a view; earlier acknowledgements count for nothing.
-    func begin(view: UInt64, others: [String]) {
+    func begin(view: UInt64, others: [String]) -> Round {
         state.withLock { state in
-            state.view = view
-            state.missing = Set(others)
+            state.round += 1
+            state.others = others
+            state.missingCount = others.count
+            return Round(spread: self, view: view, number: state.round)
         }
     }
 
-    /// A replica has the record. True = it was the last one.
-    func acknowledged(by name: String, view: UInt64) -> Bool {
-        state.withLock { state in
-            guard !state.isOver, state.view == view else { return false }
-            state.missing.remove(name)
-            return state.missing.isEmpty
+    func end(isCommitted: Bool) {
+        let joined = state.withLock { state in
+            defer { state.isOver = true }
+            return state.isOver ? nil : state.joined
         }
-    }
-
-    func isMissing(at name: String, view: UInt64) -> Bool {
-        state.withLock { !$0.isOver && $0.view == view && $0.missing.contains(name) }
-    }
-
-    func end(_ outcome: Outcome) {
-        let completions = state.withLock { state in
-            state.isOver = true
-            defer { state.completions = [] }
-            return state.completions
-        }
-        for completion in completions { completion(outcome) }
+        guard let joined else { return }
+        let outcome: Outcome = !isCommitted ? .moved : isDurable && !needsDisks ? .committedInMemory : .committed
+        completion(outcome)
+        for completion in joined { completion(outcome) }
     }
 }
 
 /// The records that a node is bringing to other replicas, and those that it has brought and they do not know of yet.
 struct Spreading: Sendable {
-    struct Key: Hashable {
-        let shard: Int
-        let key: [UInt8]
-        let version: Version
+    /// By `key(of:)`. Of two records with the same number only the later one is here.
+    var running: [UInt64: Spread] = [:]
+    /// To be told to each replica with the next records, or soon.
+    var committed = NodeLists<StoreRequest.Committed>()
+    var isFlushPlanned = false
+
+    static func key(of record: Record) -> UInt64 { record.version.time ^ record.version.writer }
+}
+
+/// A list for each of a few nodes. To compare their names costs less than to hash one.
+struct NodeLists<Element: Sendable>: Sendable {
+    private(set) var lists: [(node: String, elements: [Element])] = []
+
+    mutating func append(_ element: Element, for nodes: [String]) {
+        for node in nodes {
+            if let index = lists.firstIndex(where: { $0.node == node }) {
+                lists[index].elements.append(element)
+            } else {
+                lists.append((node, [element]))
+            }
+        }
     }
 
-    var running: [Key: Spread] = [:]
-    /// To be told to each replica with the next records, or soon.
-    var committed: [String: [StoreRequest.Committed]] = [:]
-    var isFlushPlanned = false
+    mutating func remove(_ node: String) -> [Element] {
+        lists.firstIndex { $0.node == node }.map { lists.remove(at: $0).elements } ?? []
+    }
 }

@@ -24,7 +24,7 @@ extension Node {
             surroundings.send(CopyRequest(page), to: source, timeoutMilliseconds: Self.timeoutMilliseconds) { result in
                 let result = self.take(result, into: target)
                 guard case .success(let response) = result else { return take(result) }
-                let bytes = response.records.reduce(0) { $0 + $1.key.count + $1.value.count }
+                let bytes = response.records.reduce(0) { $0 + $1.bytes }
                 let pause = self.pacer.withLock { $0.pause(after: bytes, now: self.surroundings.now) }
                 if pause == 0 { return take(result) }
                 self.surroundings.after(milliseconds: pause) { take(result) }
@@ -122,7 +122,7 @@ extension Node {
         if let error { return .failure(error) }
         condition.withLock { condition in
             condition.copies[target.shard]?.keys += response.records.count
-            condition.copies[target.shard]?.bytes += response.records.reduce(0) { $0 + $1.key.count + $1.value.count }
+            condition.copies[target.shard]?.bytes += response.records.reduce(0) { $0 + $1.bytes }
         }
         return result
     }

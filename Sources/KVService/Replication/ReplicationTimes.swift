@@ -13,6 +13,8 @@ package struct ReplicationTimes: Sendable {
     package var silence: UInt64 { lease / 2 }
     /// A node that hears less than half of the others lets them act first.
     package var isolation: UInt64 { 3 * lease }
+    /// How long a replica may take to flush a durable write.
+    package var flush: UInt64 { 3 * lease }
     /// How long a node that was dropped waits before it joins again, at first and at most.
     package var rejoin: ClosedRange<UInt64> { lease...60 * lease }
 

@@ -15,6 +15,9 @@ package struct Record: Sendable, Hashable {
     /// All replicas have it, or something newer.
     package var isCommitted: Bool
 
+    /// Of its key and value.
+    package var bytes: Int { key.count + value.count }
+
     package init(
         key: [UInt8],
         value: [UInt8],

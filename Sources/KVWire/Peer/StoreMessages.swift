@@ -42,6 +42,14 @@ package struct StoreRequest: RequestMessage, ConvertedMessage, Hashable {
         self.isDurable = isDurable
     }
 
+    /// The most that an entry or a notice takes beside its key and value.
+    package static let partBytes = 96
+
+    package var maxEncodedBytes: Int {
+        entries.reduce(2) { $0 + Self.partBytes + ($1.record?.bytes ?? 0) }
+            + committed.reduce(0) { $0 + Self.partBytes + $1.key.count }
+    }
+
     static var unpackC: UnpackFunction<Kv__StoreRequest> { kv__store_request__unpack }
 
     init(_ message: Kv__StoreRequest) {
