@@ -3083,7 +3083,7 @@ const ProtobufCMessageDescriptor kv__shard_status__descriptor =
   (ProtobufCMessageInit) kv__shard_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__hello__field_descriptors[11] =
+static const ProtobufCFieldDescriptor kv__hello__field_descriptors[13] =
 {
   {
     "server_time_ms",
@@ -3217,6 +3217,30 @@ static const ProtobufCFieldDescriptor kv__hello__field_descriptors[11] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "registry",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Hello, registry),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "registry_revision",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Hello, registry_revision),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__hello__field_indices_by_name[] = {
   10,   /* field[10] = challenge */
@@ -3228,13 +3252,15 @@ static const unsigned kv__hello__field_indices_by_name[] = {
   5,   /* field[5] = node */
   9,   /* field[9] = process */
   1,   /* field[1] = protocol_version */
+  11,   /* field[11] = registry */
+  12,   /* field[12] = registry_revision */
   0,   /* field[0] = server_time_ms */
   6,   /* field[6] = server_version */
 };
 static const ProtobufCIntRange kv__hello__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor kv__hello__descriptor =
 {
@@ -3244,7 +3270,7 @@ const ProtobufCMessageDescriptor kv__hello__descriptor =
   "Kv__Hello",
   "kv",
   sizeof(Kv__Hello),
-  11,
+  13,
   kv__hello__field_descriptors,
   kv__hello__field_indices_by_name,
   1,  kv__hello__number_ranges,

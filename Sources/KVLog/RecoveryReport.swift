@@ -63,6 +63,11 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
             the data has format \(format); this release reads format \(Manifest.format): start the release that wrote it, \
             or begin with an empty directory
             """
+        case .otherOwner(let found, let expected) where found.node == expected.node:
+            """
+            the data belongs to cluster \(found.cluster), not to cluster \(expected.cluster): name that cluster's \
+            --registry; if it is lost, start with an empty directory, and load this one with shardkv restore
+            """
         case .otherOwner(let found, let expected):
             """
             the data belongs to node \(found.node) of cluster \(found.cluster), not to node \(expected.node) of cluster \

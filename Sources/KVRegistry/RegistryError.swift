@@ -26,10 +26,10 @@ package struct RegistryError: Error, Sendable, Hashable, CustomStringConvertible
     /// The same call may succeed later, though nobody does anything.
     package var isRetryable: Bool { reason == .unavailable }
 
-    /// For errors that only a registry with its own beginning ends.
-    static let howToStartAnew = """
-        requests go on, but no shard can change its nodes; write the data out with `shardkv contents`, then stop all \
-        servers and start them again
+    /// What to do about a registry that has lost writes.
+    package static let howToRepair = """
+        stop no server; put its newest state back, or move the data to a new cluster with shardkv backup and \
+        shardkv restore (docs/operations.md, "When the registry is lost")
         """
 
     package var description: String { message }

@@ -16,6 +16,9 @@ package struct Hello: ConvertedMessage, Hashable {
     package var process: UInt64
     /// What another server proves its membership by.
     package var challenge: [UInt8]
+    /// A hash of the registry's location, and the greatest revision that the server has seen there.
+    package var registry: UInt64 = 0
+    package var registryRevision: UInt64 = 0
 
     package init(
         serverTimeMilliseconds: UInt64,
@@ -52,6 +55,8 @@ package struct Hello: ConvertedMessage, Hashable {
         cluster = String(cString: message.cluster)
         process = message.process
         challenge = Array(message.challenge.view)
+        registry = message.registry
+        registryRevision = message.registry_revision
     }
 
     func message(in builder: MessageBuilder) -> UnsafeMutablePointer<Kv__Hello> {
@@ -67,6 +72,8 @@ package struct Hello: ConvertedMessage, Hashable {
         message.pointee.cluster = builder.text(cluster)
         message.pointee.process = process
         message.pointee.challenge = builder.bytes(challenge)
+        message.pointee.registry = registry
+        message.pointee.registry_revision = registryRevision
         return message
     }
 }

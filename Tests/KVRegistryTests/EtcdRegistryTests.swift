@@ -73,6 +73,10 @@ import Testing
         #expect(write?.reason == .wentBack)
         #expect(try await server.registry().read() == old)
         #expect(old.revision < known.revision)
+        // Writes of others take its revision past the one that was known, and hide nothing.
+        for step in 1...9 { try await server.registry().put("map", "\(step)") }
+        let later = await #expect(throws: RegistryError.self) { try await reader.read() }
+        #expect(later?.reason == .wentBack)
     }
 
     @Test func aCompactedHistoryIsReadAsItIs() async throws {

@@ -461,10 +461,15 @@ struct  Kv__Hello
    * What another server proves its membership by; see Introduce.
    */
   ProtobufCBinaryData challenge;
+  /*
+   * For servers that start (R12): a hash of the registry's location, and the greatest revision seen there.
+   */
+  uint64_t registry;
+  uint64_t registry_revision;
 };
 #define KV__HELLO__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__hello__descriptor) \
-    , 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, {0,NULL} }
+    , 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, 0 }
 
 
 /*

@@ -86,7 +86,7 @@ extension WriteLog {
         for _ in 0..<100 {
             if let name = try head.names().compactMap({ WriteName($0) }).max() { return name }
         }
-        throw RegistryError(.unusable, "\(head.path) was removed; \(RegistryError.howToStartAnew)")
+        throw RegistryError(.unusable, "\(head.path) was removed; \(RegistryError.howToRepair)")
     }
 
     /// Takes in the writes from the newest one back to what the table has, or to one that holds everything.
@@ -133,7 +133,7 @@ extension WriteLog {
             .wentBack,
             """
             the registry in \(head.path) went back from revision \(old.revision) to \(new.revision): it was restored \
-            from a backup; \(RegistryError.howToStartAnew)
+            from a backup; \(RegistryError.howToRepair)
             """
         )
     }

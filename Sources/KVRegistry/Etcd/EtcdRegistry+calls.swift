@@ -17,15 +17,11 @@ extension EtcdRegistry {
     ///
     /// - Parameter isRepeatable: it does no harm if two members do it.
     func call(_ path: String, _ body: String, isRepeatable: Bool) async throws(RegistryError) -> JSONValue {
-        let known = state.withLock(\.revision)
         var failures: [String] = []
         for _ in endpoints {
             let member = state.withLock(\.member)
             let reply = await ask(endpoints[member], path, body)
-            if case .answer(let answer) = reply {
-                try accept(EtcdMessages.revision(answer), known: known)
-                return answer
-            }
+            if case .answer(let answer) = reply { return answer }
             if case .refused(let error) = reply { throw error }
             state.withLock { if $0.member == member { $0.member = (member + 1) % endpoints.count } }
             if case .unsent(let message) = reply { failures.append("\(endpoints[member]): \(message)") }
@@ -74,16 +70,10 @@ extension EtcdRegistry {
         }
     }
 
-    /// - Parameter known: the greatest revision before the question. Answers that come later may overtake each other.
-    private func accept(_ revision: UInt64, known: UInt64) throws(RegistryError) {
-        guard revision >= known else { throw wentBack }
-        state.withLock { $0.revision = max($0.revision, revision) }
-    }
-
     var wentBack: RegistryError {
         RegistryError(
             .wentBack,
-            "\(location) was restored from a backup, and has lost later writes; \(RegistryError.howToStartAnew)"
+            "\(location) was restored from a backup, and has lost later writes; \(RegistryError.howToRepair)"
         )
     }
 }

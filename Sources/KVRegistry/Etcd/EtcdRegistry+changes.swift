@@ -26,7 +26,8 @@ extension EtcdRegistry {
     private func follow(_ feed: ChangeFeed) async {
         let start = NIODeadline.now()
         if let news = try? await read(since: feed.revision) {
-            feed.take(news)
+            // Other users of etcd move its revision too, and a complete backup may lack those steps.
+            feed.take(RegistrySnapshot(entries: news.entries, revision: news.entries.last?.revision ?? 0))
             await watch(from: news.revision + 1, feed)
         }
         // It ended early: something is wrong, and may stay so for some time.

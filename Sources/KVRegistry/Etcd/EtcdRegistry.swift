@@ -5,8 +5,10 @@ package final class EtcdRegistry: Registry {
     struct State {
         /// The member that answered last.
         var member = 0
-        /// The greatest revision that any answer had.
-        var revision: UInt64 = 0
+        /// The greatest revision that was seen of each key.
+        var revisions: [String: UInt64] = [:]
+        /// R12: the last read missed one of them. Nothing is written until a read finds them all.
+        var isOutdated = false
         /// The last write that is known.
         var newest: (key: String, revision: UInt64)?
     }
@@ -26,19 +28,32 @@ package final class EtcdRegistry: Registry {
     }
 
     package func read() async throws(RegistryError) -> RegistrySnapshot {
-        try await read(since: 0)
+        // Before the question: answers may overtake each other.
+        let known = state.withLock(\.revisions)
+        let answer = try await call("/v3/kv/range", messages.range(since: 0), isRepeatable: true)
+        let entries = messages.entries(answer)
+        let keptCount = entries.count { entry in known[entry.key].map { entry.revision >= $0 } ?? false }
+        state.withLock { $0.isOutdated = keptCount < known.count }
+        if keptCount < known.count { throw wentBack }
+        learn(entries)
+        return RegistrySnapshot(entries: entries, revision: EtcdMessages.revision(answer))
     }
 
+    /// What was written after a revision, and perhaps more.
     func read(since revision: UInt64) async throws(RegistryError) -> RegistrySnapshot {
-        let newest = state.withLock(\.newest)?.revision ?? 0
-        let answer = try await call("/v3/kv/range", messages.range(since: revision), isRepeatable: true)
+        guard let newest = state.withLock({ $0.isOutdated ? nil : $0.newest }) else { return try await read() }
+        let range = messages.range(since: min(revision, newest.revision - 1))
+        let answer = try await call("/v3/kv/range", range, isRepeatable: true)
         let entries = messages.entries(answer)
-        if newest > revision && newest > entries.last?.revision ?? 0 { throw wentBack }
+        guard entries.contains(where: { $0.key == newest.key && $0.revision >= newest.revision }) else {
+            return try await read()
+        }
         learn(entries)
         return RegistrySnapshot(entries: entries, revision: EtcdMessages.revision(answer))
     }
 
     package func replace(_ changes: [RegistryChange]) async throws(RegistryError) -> [RegistryOutcome] {
+        if state.withLock(\.isOutdated) { _ = try await read() }
         var outcomes: [RegistryOutcome] = []
         while outcomes.count < changes.count {
             let part = Self.transaction(of: changes[outcomes.count...])
@@ -77,6 +92,7 @@ package final class EtcdRegistry: Registry {
     func learn(_ entries: [RegistryEntry]) {
         guard let last = entries.last else { return }
         state.withLock { state in
+            for entry in entries { state.revisions[entry.key] = max(entry.revision, state.revisions[entry.key] ?? 0) }
             if last.revision > state.newest?.revision ?? 0 { state.newest = (last.key, last.revision) }
         }
     }

@@ -1,5 +1,7 @@
 /// Rules of docs/replication.md left out, to prove that the tests would notice.
 package enum Ablation: String, Sendable, CaseIterable {
+    /// R1: every connection may send what servers send.
+    case membership
     /// R2: a replica stores whatever view a record is meant for.
     case oneView = "one-view"
     /// R4: any newer record counts as one that came after the call of a retried write began.
@@ -14,6 +16,8 @@ package enum Ablation: String, Sendable, CaseIterable {
     case sentAt = "sent-at"
     /// R7: replicas that do not know the newest view get grants.
     case behind
+    /// R7: a grant of any process of a node counts for that node's replica.
+    case twins
     /// R8: a silent member is dropped though it may still read.
     case wait
     /// R8: a process that has just started takes itself for one that has granted nothing.
@@ -22,6 +26,8 @@ package enum Ablation: String, Sendable, CaseIterable {
     case regrant
     /// R9: a joining replica copies from a member that does not know it.
     case copyView = "copy-view"
+    /// R12: a process starts without asking the running ones.
+    case admission
     /// R14: a replica joins before its disk has what it copied, and nothing else.
     case kept
     /// R10: whatever a node finds on its disk counts, also what an earlier process left there.

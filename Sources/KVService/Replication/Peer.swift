@@ -8,11 +8,11 @@ struct Peer: Sendable {
 
     /// As it last said.
     var process: UInt64 = 0
-    var incarnation: UInt64 = 0
     /// When the last heartbeat was sent that it answered.
     var contactAt: UInt64 = 0
-    /// Until when it lets this node read.
+    /// Until when it lets this node read, and which of its processes said so.
     var grantUntil: UInt64 = 0
+    var grantingProcess: UInt64 = 0
     /// Until when it may read for all this node knows, by its processes.
     var granted: [UInt64: UInt64] = [:]
     /// How many shards are about to be taken from it: it gets no grant meanwhile (R8).

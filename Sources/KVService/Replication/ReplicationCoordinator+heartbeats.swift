@@ -63,7 +63,8 @@ extension ReplicationCoordinator {
             if response.isGranted {
                 // R7: it counts from the moment of the question.
                 let start = ablations.contains(.sentAt) ? now : sentAt
-                peers[index].grantUntil = max(peers[index].grantUntil, start + times.held)
+                peers[index].grantUntil = start + times.held
+                peers[index].grantingProcess = response.process
                 hasNewGrants = true
                 peers[index].askAt = sentAt + times.heartbeat
             } else {
@@ -151,7 +152,8 @@ extension ReplicationCoordinator {
         }
         // R7: no grant for a replica that may not know who the others are.
         let isRefused = isBehind && !ablations.contains(.behind) || peers[index].dropCount > 0 || isSilent(index)
-        if isRefused { return }
+        // R8: the earlier process of a node is about to be dropped.
+        if isRefused || request.incarnation < registrations[request.node]?.incarnation ?? 0 { return }
         response.isGranted = true
         peers[index].grant(request.process, until: now + times.lease, now: now)
     }

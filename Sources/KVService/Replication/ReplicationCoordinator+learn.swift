@@ -4,6 +4,7 @@ import KVSharding
 /// Takes in what the registry says: the map, registrations and views.
 extension ReplicationCoordinator {
     mutating func take(_ entry: RegistryEntry) {
+        registryRevision = max(registryRevision, entry.revision)
         let parts = entry.key.split(separator: "/", maxSplits: 1)
         switch parts.first {
         case "shard" where parts.count == 2:
@@ -40,6 +41,7 @@ extension ReplicationCoordinator {
 
     /// A newer view of a shard: this node's replica becomes what the view says.
     mutating func learn(_ shard: Int, _ view: ShardView, revision: UInt64) {
+        registryRevision = max(registryRevision, revision)
         let old = replicas[shard - 1].view
         guard view.number > old?.number ?? 0 else {
             if view == old { replicas[shard - 1].revision = max(revision, replicas[shard - 1].revision) }

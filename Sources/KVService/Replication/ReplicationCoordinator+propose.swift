@@ -23,7 +23,8 @@ extension ReplicationCoordinator {
             change(shard) { $0.isProposed = true }
             // R8: a replica that is about to be dropped gets no grant any more, even if the answer is lost.
             if !ablations.contains(.regrant) {
-                setDropping(shard, Set(replica.view?.replicas.filter { !next.replicas.contains($0) }.map(\.node) ?? []))
+                let dropped = replica.view?.replicas.filter { !next.replicas.contains($0) }.map(\.node) ?? []
+                setDropping(shard, replica.dropping.union(dropped))
             }
             publish(shard)
         }
@@ -58,7 +59,9 @@ extension ReplicationCoordinator {
             if !hasRegistryFailed { actions.append(.report(.registryFailed(error.message))) }
             hasRegistryFailed = true
             for (shard, _) in sent {
-                if error.isInDoubt { change(shard) { $0.isInDoubt = true } } else { setDropping(shard, []) }
+                if error.isInDoubt { change(shard) { $0.isInDoubt = true } }
+                // An earlier proposal may have been written, though this one was not.
+                if !replicas[shard - 1].isInDoubt { setDropping(shard, []) }
             }
             actions.append(.readRegistry)
         }

@@ -54,7 +54,10 @@ extension ReplicationCoordinator {
         if ablations.contains(.lease) { return ShardTable.alone - 1 }
         var until = UInt64.max
         for other in view.replicas where other.node != node {
-            until = min(until, peers[peerIndex[other.node]!].grantUntil)
+            let index = peerIndex[other.node]!
+            // A second process of that node cannot speak for the replica, which may still live.
+            guard peers[index].grantingProcess == other.process || ablations.contains(.twins) else { return 0 }
+            until = min(until, peers[index].grantUntil)
         }
         return until
     }

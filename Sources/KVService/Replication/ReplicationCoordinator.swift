@@ -31,6 +31,8 @@ struct ReplicationCoordinator: Sendable {
     var map: ShardMap?
     /// The revision of the map's entry.
     var epoch: UInt64 = 0
+    /// The greatest revision of all entries that this process has seen (R12).
+    var registryRevision: UInt64 = 0
     var registrations: [String: Registration] = [:]
     var ended: Set<UInt64> = []
     var peers: [Peer] = []

@@ -3,6 +3,7 @@ import KVLog
 import KVSharding
 import KVStorage
 package import KVWire
+import Synchronization
 
 /// Answers the requests that one thread reads: Gets, Sets and Deletes in batches, all others in turns.
 ///
@@ -139,7 +140,7 @@ package final class NodeHandler: RequestHandler {
     }
 
     package func hello(connection: UInt64, now: UInt64) -> Hello {
-        Hello(
+        var hello = Hello(
             serverTimeMilliseconds: now,
             limits: node.limits,
             node: node.name,
@@ -149,6 +150,9 @@ package final class NodeHandler: RequestHandler {
             process: node.process,
             challenge: challenge(of: connection)
         )
+        hello.registry = Admission.hash(ofRegistry: node.registry)
+        hello.registryRevision = node.replication.withLock { $0.registryRevision }
+        return hello
     }
 
     /// A node's certificate proves membership as well as the cluster's secret does.

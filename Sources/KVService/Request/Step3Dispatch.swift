@@ -48,7 +48,7 @@ extension NodeHandler {
 
     private func mayCall(_ method: Method, _ connection: UInt64) -> Bool {
         if !method.isForMembers || method == .introduce || peers.contains(connection) { return true }
-        return method == .recover && operators.contains(connection)
+        return method == .recover && operators.contains(connection) || node.ablations.contains(.membership)
     }
 
     func answerCold(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {

@@ -100,6 +100,9 @@ final class NodeServer: Service {
         if map == nil, try await membership.entry("map") == nil {
             throw RegistryError(.unusable, "shard map \(configuration.shardMapPath): \(fault ?? "")")
         }
+        let peerCredentials = configuration.security.isMapSecure ? configuration.security.peerCredentials : nil
+        let peerTLS = peerCredentials.map { TLSOptions(credentials: $0, serverName: .node) }
+        let admission = try await membership.seekAdmission(map: map, tls: peerTLS)
         let identity = try await membership.identity(shardCount: map?.numShards)
         var mapError = fault ?? ""
         if let map {
@@ -126,9 +129,7 @@ final class NodeServer: Service {
 
         let times = ReplicationTimes()
         var peerOptions = ConnectionOptions(memberOf: identity, node: configuration.node, process: membership.process)
-        if configuration.security.isMapSecure, let credentials = configuration.security.peerCredentials {
-            peerOptions.tls = TLSOptions(credentials: credentials, serverName: .node)
-        }
+        peerOptions.tls = peerTLS
         surroundings = ServerSurroundings(
             registry: membership.registry,
             times: times,
@@ -137,6 +138,9 @@ final class NodeServer: Service {
         )
         let pool = MemoryPool(limitBytes: configuration.maxRecordBytes, hashSeed: .random(in: .min ... .max))
         let data = try Self.openData(configuration, identity, pool, logger)
+        if let objection = admission.objection(ofDisk: data?.found.disk.incarnation ?? 0) {
+            throw RegistryError(.unusable, objection)
+        }
         self.data = data
         let node = Node(
             name: configuration.node,

@@ -276,7 +276,7 @@ class HeartbeatResponse(_message.Message):
     def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., unflushed_ms: _Optional[int] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ["challenge", "cluster", "map_epoch", "max_key_bytes", "max_payload_bytes", "max_value_bytes", "node", "process", "protocol_version", "server_time_ms", "server_version"]
+    __slots__ = ["challenge", "cluster", "map_epoch", "max_key_bytes", "max_payload_bytes", "max_value_bytes", "node", "process", "protocol_version", "registry", "registry_revision", "server_time_ms", "server_version"]
     CHALLENGE_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     MAP_EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -286,6 +286,8 @@ class Hello(_message.Message):
     NODE_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
+    REGISTRY_FIELD_NUMBER: _ClassVar[int]
+    REGISTRY_REVISION_FIELD_NUMBER: _ClassVar[int]
     SERVER_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     SERVER_VERSION_FIELD_NUMBER: _ClassVar[int]
     challenge: bytes
@@ -297,9 +299,11 @@ class Hello(_message.Message):
     node: str
     process: int
     protocol_version: int
+    registry: int
+    registry_revision: int
     server_time_ms: int
     server_version: str
-    def __init__(self, server_time_ms: _Optional[int] = ..., protocol_version: _Optional[int] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., max_payload_bytes: _Optional[int] = ..., node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., cluster: _Optional[str] = ..., process: _Optional[int] = ..., challenge: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, server_time_ms: _Optional[int] = ..., protocol_version: _Optional[int] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., max_payload_bytes: _Optional[int] = ..., node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., cluster: _Optional[str] = ..., process: _Optional[int] = ..., challenge: _Optional[bytes] = ..., registry: _Optional[int] = ..., registry_revision: _Optional[int] = ...) -> None: ...
 
 class IntroduceRequest(_message.Message):
     __slots__ = ["challenge", "cluster", "node", "process", "proof"]

@@ -1,0 +1,50 @@
+import KVCore
+package import KVRegistry
+import KVSharding
+package import KVWire
+
+/// Decides whether a new process may register. It has no memory, so it asks the running servers and its disk whether
+/// the registry tells the truth (R12), and whether its node runs already (R10).
+package struct Admission: Sendable {
+    private let node: String
+    private let registry: String
+    private let entries: [RegistryEntry]
+
+    /// - Parameters:
+    ///   - registry: its location.
+    ///   - entries: all that it holds, read after the servers answered.
+    package init(node: String, registry: String, entries: [RegistryEntry]) {
+        self.node = node
+        self.registry = registry
+        self.entries = entries
+    }
+
+    /// Why the process must not start, by a running server's first frame; nil = it may.
+    package func objection(of hello: Hello) -> String? {
+        let cluster = entries.first { $0.key == "cluster" }.flatMap { ClusterIdentity(json: $0.value) }
+        guard hello.cluster == cluster?.name else {
+            let isLost = hello.registry == Self.hash(ofRegistry: registry)
+            return isLost ? outdated("\(hello.node) runs in cluster \(hello.cluster), which it does not have") : nil
+        }
+        if hello.node == node {
+            return "node \(node) is running already; end that process first, or start this one under another name"
+        }
+        let newest = entries.map(\.revision).max() ?? 0
+        guard hello.registryRevision > newest else { return nil }
+        return outdated("its revision is \(newest), and \(hello.node) has seen \(hello.registryRevision)")
+    }
+
+    /// The same by the incarnation that last wrote to the node's disk.
+    package func objection(ofDisk incarnation: UInt64) -> String? {
+        let registered = entries.first { $0.key == "node/\(node)" }?.revision ?? 0
+        return incarnation > registered ? outdated("the data directory of \(node) is newer") : nil
+    }
+
+    private func outdated(_ evidence: String) -> String {
+        "the registry \(registry) has lost writes: \(evidence); \(RegistryError.howToRepair)"
+    }
+
+    static func hash(ofRegistry location: String) -> UInt64 {
+        Array(location.utf8).withUnsafeBytes(RoutingHash.fingerprint)
+    }
+}

@@ -1,0 +1,47 @@
+import KVRegistry
+import KVService
+import KVSharding
+import KVTransport
+import KVWire
+import NIOPosix
+import Synchronization
+
+extension Membership {
+    /// How long a start waits for nodes that hang or are cut off.
+    private static let helloMilliseconds: UInt32 = 500
+
+    /// Asks the running servers before this process writes anything, and throws if one of them objects.
+    /// - Parameter map: that of this server's file; a lost registry names no nodes.
+    func seekAdmission(map: ShardMap?, tls: TLSOptions?) async throws(RegistryError) -> Admission {
+        var addresses = map?.nodes ?? [:]
+        for entry in try await registry.read().entries where entry.key.hasPrefix("node/") {
+            guard let registration = NodeRegistration(json: entry.value) else { continue }
+            addresses[String(entry.key.trimmingPrefix("node/"))] = registration.address
+        }
+        let hellos = await Self.hellos(at: addresses, tls: tls)
+        let admission = Admission(node: node, registry: registry.location, entries: try await registry.read().entries)
+        if let objection = hellos.compactMap(admission.objection(of:)).first {
+            throw RegistryError(.unusable, objection)
+        }
+        return admission
+    }
+
+    private static func hellos(at addresses: [String: NodeAddress], tls: TLSOptions?) async -> [Hello] {
+        let hellos = Mutex<[Hello]>([])
+        var options = ConnectionOptions()
+        options.tls = tls
+        options.onHello = { _, hello in hellos.withLock { $0.append(hello) } }
+        let servers = NodeConnections(
+            endpoints: addresses.mapValues { NodeEndpoint(host: $0.host, port: $0.port) },
+            eventLoopGroup: MultiThreadedEventLoopGroup.singleton,
+            options: options
+        )
+        await withTaskGroup(of: Void.self) { group in
+            for name in addresses.keys {
+                group.addTask { try? await servers.connect(to: name, timeoutMilliseconds: helloMilliseconds) }
+            }
+        }
+        await servers.close()
+        return hellos.withLock { $0 }
+    }
+}
