@@ -37,8 +37,13 @@ package struct ClusterSecret: Sendable {
     package init(_ text: String) { key = Array(text.utf8) }
 
     /// 256 random bits in hexadecimal digits.
-    package static func random() -> String {
-        randomBytes(32).map { byte in
+    package static func random() -> String { hexadecimal(randomBytes(32)) }
+
+    /// Tells secrets apart, and proves nothing.
+    package var fingerprint: String { Self.hexadecimal(digest(of: Array("fingerprint".utf8))) }
+
+    private static func hexadecimal(_ bytes: [UInt8]) -> String {
+        bytes.map { byte in
             let digits = String(byte, radix: 16)
             return digits.count == 1 ? "0" + digits : digits
         }.joined()
@@ -63,6 +68,10 @@ package struct ClusterSecret: Sendable {
             withUnsafeBytes(of: UInt32(part.count).littleEndian) { message += $0 }
             message += part
         }
+        return digest(of: message)
+    }
+
+    private func digest(of message: [UInt8]) -> [UInt8] {
         var digest = [UInt8](repeating: 0, count: 32)
         var count: UInt32 = 32
         _ = HMAC(EVP_sha256(), key, Int32(key.count), message, message.count, &digest, &count)

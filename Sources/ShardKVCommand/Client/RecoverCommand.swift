@@ -34,6 +34,7 @@ struct RecoverCommand: AsyncParsableCommand {
     @Option(help: "As the servers' option: a directory, or etcd://HOST:2379,…")
     var registry: String?
 
+    @OptionGroup var secret: ClusterSecretOption
     @OptionGroup var options: ClientOptions
 
     func run() async throws {
@@ -64,6 +65,7 @@ struct RecoverCommand: AsyncParsableCommand {
                 to: map,
                 path: options.shardMapPath,
                 registry: registry,
+                fileSecret: try secret.read(),
                 tls: try tlsOptions()
             )
         }
@@ -75,12 +77,15 @@ struct RecoverCommand: AsyncParsableCommand {
         to map: ShardMap,
         path: String,
         registry: String?,
+        fileSecret: String? = nil,
         tls: TLSOptions? = nil
     ) async throws(CommandFailure) -> NodeConnections {
         let name = "an operator"
         let membership = try await Membership.join(registry: registry, mapPath: path, map: map, node: name)
         let identity: ClusterIdentity
-        do throws(RegistryError) { identity = try await membership.identity(shardCount: nil) } catch {
+        do throws(RegistryError) {
+            identity = try await membership.identity(shardCount: nil).unlocked(by: fileSecret)
+        } catch {
             throw CommandFailure(error.message)
         }
         var connectionOptions = ConnectionOptions(memberOf: identity, node: name, process: membership.process)

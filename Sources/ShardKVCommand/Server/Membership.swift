@@ -1,5 +1,4 @@
 import KVRegistry
-import KVSecurity
 import KVSharding
 
 /// How a server becomes a part of its cluster: through the registry, where all of its servers meet.
@@ -41,7 +40,7 @@ struct Membership {
     }
 
     /// The cluster's identity, which its first server writes.
-    func identity(shardCount: Int?) async throws(RegistryError) -> ClusterIdentity {
+    func identity(shardCount: Int?, fileSecret: String? = nil) async throws(RegistryError) -> ClusterIdentity {
         while true {
             let entry = try await entry("cluster")
             if let entry {
@@ -51,11 +50,7 @@ struct Membership {
             guard let shardCount else {
                 throw RegistryError(.unusable, "the cluster is new, and there is no valid shard map to begin with")
             }
-            let identity = ClusterIdentity(
-                name: String(ClusterSecret.random().prefix(16)),
-                shardCount: shardCount,
-                secret: ClusterSecret.random()
-            )
+            let identity = ClusterIdentity(shardCount: shardCount, fileSecret: fileSecret)
             _ = try await registry.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
         }
     }

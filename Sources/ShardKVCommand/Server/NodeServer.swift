@@ -21,6 +21,8 @@ final class NodeServer: Service {
         var registry: String?
         var grpcListen: ListenAddress?
         var security: ServerSecurity
+        /// Nil = the registry has the cluster's secret.
+        var fileSecret: String?
         var threadCount: Int
         var maxWait: Duration
         var limits: Limits
@@ -103,7 +105,8 @@ final class NodeServer: Service {
         let peerCredentials = configuration.security.isMapSecure ? configuration.security.peerCredentials : nil
         let peerTLS = peerCredentials.map { TLSOptions(credentials: $0, serverName: .node) }
         let admission = try await membership.seekAdmission(map: map, tls: peerTLS)
-        let identity = try await membership.identity(shardCount: map?.numShards)
+        let identity = try await membership.identity(shardCount: map?.numShards, fileSecret: configuration.fileSecret)
+            .unlocked(by: configuration.fileSecret)
         var mapError = fault ?? ""
         if let map {
             switch try await publisher.publish(map, isChange: false, shardCount: identity.shardCount) {

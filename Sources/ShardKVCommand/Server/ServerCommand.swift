@@ -113,6 +113,7 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(help: "Answer /healthz, /readyz and /metrics (Prometheus) over HTTP at this HOST:PORT.")
     var adminListen: ListenAddress?
     @OptionGroup(title: "Security") var security: ServerSecurityOptions
+    @OptionGroup(title: "Security") var secret: ClusterSecretOption
 
     @Option(help: .hidden)
     var unsafeOff: [Ablation] = []
@@ -153,6 +154,7 @@ struct ServerCommand: AsyncParsableCommand {
                 registry: registry,
                 grpcListen: grpcListen,
                 security: try ServerSecurity(security),
+                fileSecret: try secret.read(),
                 threadCount: threads,
                 maxWait: maxWait,
                 limits: limits,
