@@ -22,6 +22,7 @@ extension ProcessTests {
             let metrics = try ask(port, "GET /metrics")
             #expect(metrics.contains("\nshardkv_keys{state=\"serving\"} 1\n"), "\(metrics)")
             #expect(metrics.contains("\nshardkv_ready 1\n"))
+            #expect(metrics.contains("\nshardkv_connections_ended_total{limit=\"memory\"} 0\n"))
             #expect(try ask(port, "HEAD /metrics").hasSuffix("\r\n\r\n"))
             #expect(try ask(port, "GET /").hasPrefix("HTTP/1.1 404 "))
             #expect(try ask(port, "DELETE /metrics").hasPrefix("HTTP/1.1 405 "))

@@ -15,12 +15,28 @@ extension NodeReading {
         text.add("shardkv_ready", "1 = /readyz answers 200.", obstacles.isEmpty ? 1 : 0)
         text.add("shardkv_problems", "Problems that shardkv status names for this node.", Double(status.problems.count))
         text.add("shardkv_connections", "Open connections of clients and nodes.", Double(connectionCount))
+        addConnections(to: &text)
         addRequests(to: &text)
         addMemory(to: &text)
         addShards(to: &text)
         addReplication(to: &text)
         if let log { Self.add(log, to: &text) }
         return text.text
+    }
+
+    private func addConnections(to text: inout MetricsText) {
+        let usage = status.connections
+        text.add("shardkv_connections_limit", "--max-connections.", Double(usage.limit))
+        text.add("shardkv_connections_reserved", "Connections kept for nodes and operators.", Double(usage.reserved))
+        text.add("shardkv_connection_memory_bytes", "Incomplete requests and unread answers.", Double(usage.bytes))
+        text.add("shardkv_connection_memory_limit_bytes", "--max-connection-memory.", Double(usage.limitBytes))
+        text.add(
+            "shardkv_connections_ended_total",
+            "Connections that the server ended at a limit.",
+            .counter,
+            by: "limit",
+            [("connections", Double(usage.turnedAway)), ("memory", Double(usage.endedForMemory))]
+        )
     }
 
     private func addMemory(to text: inout MetricsText) {
