@@ -111,18 +111,21 @@ extension NodeHandler {
         let cursor = try cursor(page.pageToken, of: page.shard, generation: generation)
         let buckets = BucketSet(bits: page.buckets)
         var response = CopyResponse(records: [])
-        let next = store.scan(
-            from: cursor,
-            maxBytes: max(1, min(page.maxPageBytes, Self.maxPageBytes)),
-            budget: Self.pageBudget
-        ) {
-            if onlyPending && !$0.isPending { return false }
-            let isLive = $0.kind == .live
-            if isLive, $0.version.time < page.since || !page.buckets.isEmpty && !store.isLive($0, in: buckets) {
-                return false
+        let maxBytes = max(1, min(page.maxPageBytes, Self.maxPageBytes))
+        let next: ScanCursor?
+        if onlyPending {
+            next = store.scanPending(from: cursor, maxBytes: maxBytes, budget: Self.pageBudget) {
+                response.records.append(Record($0, now: now))
             }
-            response.records.append(Record($0, now: now))
-            return true
+        } else {
+            next = store.scan(from: cursor, maxBytes: maxBytes, budget: Self.pageBudget) {
+                let isLive = $0.kind == .live
+                if isLive, $0.version.time < page.since || !page.buckets.isEmpty && !store.isLive($0, in: buckets) {
+                    return false
+                }
+                response.records.append(Record($0, now: now))
+                return true
+            }
         }
         response.nextPageToken =
             next.map { PageToken(incarnation: node.process, store: generation, cursor: $0).bytes } ?? []

@@ -8,6 +8,8 @@ struct SegmentHeader {
     var earliestDeadline = UInt64.max
     /// At most the earliest birth of a tombstone.
     var earliestBirth = UInt64.max
+    /// Records that not all replicas may have. A new primary looks only into segments that have some.
+    var pendingCount = 0
 
     static let bytes = 32
 
@@ -69,12 +71,14 @@ struct Segment {
         let entryHeader = entry.header.pointee
         slots[index] = Slot(entry, tag: Slot.tag(hash), time: SlotTime(entryHeader))
         header.pointee.count += 1
+        if entryHeader.isPending { header.pointee.pendingCount += 1 }
         header.pointee.note(entryHeader)
     }
 
     /// Empties a slot and moves later ones back, so that no search ends too early. Where each belongs its key tells:
     /// they are all asked for before the first one is needed.
     func remove(at index: Int, keyHash: KeyHash) {
+        if slots[index].entry.header.pointee.isPending { header.pointee.pendingCount -= 1 }
         var hole = index
         var candidate = next(index)
         while !slots[candidate].isEmpty {

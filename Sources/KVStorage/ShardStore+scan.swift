@@ -29,17 +29,16 @@ extension ShardStore {
         }
     }
 
-    /// Visits a page of all records, tombstones too, or of the pending ones, as
-    /// `scan(from:maxBytes:budget:withTombstones:now:_:)` does.
-    package func scan(
+    /// Visits a page of the pending records, tombstones too. It skips segments that have none, so it is short also in a
+    /// large shard.
+    package func scanPending(
         from cursor: ScanCursor,
         maxBytes: Int,
         budget: Int,
-        onlyPending: Bool,
         _ visit: (RecordView) -> Void
     ) -> ScanCursor? {
-        fill(ScanPage(maxBytes: maxBytes, budget: budget), from: cursor) { entry in
-            if onlyPending && !entry.header.pointee.isPending { return 0 }
+        fill(ScanPage(maxBytes: maxBytes, budget: budget, onlyPending: true), from: cursor) { entry in
+            guard entry.header.pointee.isPending else { return 0 }
             visit(entry.view)
             return entry.bytes
         }
@@ -68,6 +67,7 @@ struct ScanPage: ~Copyable {
 
     private let maxBytes: Int
     private let budget: Int
+    private let onlyPending: Bool
     private var bytes = 0
     private var cost = 0
     /// The bytes at which the step under way ends.
@@ -80,7 +80,8 @@ struct ScanPage: ~Copyable {
     /// A step lets the stripe's lock go after so many bytes, so that writers wait for a page's copying only in parts.
     private static let stepBytes = 128 << 10
 
-    init(maxBytes: Int, budget: Int) {
+    init(maxBytes: Int, budget: Int, onlyPending: Bool = false) {
+        self.onlyPending = onlyPending
         self.maxBytes = maxBytes
         self.budget = budget
         candidates = .allocate(capacity: candidateCapacity)
@@ -98,7 +99,9 @@ struct ScanPage: ~Copyable {
     mutating func step(_ stripe: Stripe, from position: UInt64, _ show: (Entry) -> Int) -> UInt64 {
         let reference = stripe.reference(position)
         cost += MaintenanceCost.segment
-        guard let segment = Segment(reference) else { return reference.lastHash(position) }
+        guard let segment = Segment(reference), !onlyPending || segment.header.pointee.pendingCount > 0 else {
+            return reference.lastHash(position)
+        }
         let keyHash = stripe.keyHash
         stepEnd = min(maxBytes, bytes + Self.stepBytes)
         let start = reference.home(position)

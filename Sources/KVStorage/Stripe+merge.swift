@@ -50,12 +50,13 @@ extension Stripe {
         let current = slot.pointee.entry.header.pointee
         if version < current.version { return .superseded(current.version) }
         if version == current.version, kind.rawValue <= current.kind.rawValue {
-            if !isPending { slot.pointee.entry.header.pointee.isPending = false }
+            if !isPending { commit(slot, hash: hash) }
             return .unchanged
         }
         guard replace(slot, with: header, fingerprint: fingerprint, value: value, ignoresLimit: ignoresLimit) else {
             return .outOfMemory
         }
+        if isPending != current.isPending { countPending(near: hash, by: isPending ? 1 : -1) }
         if kind != .live || expiresAt != 0, let segment = Segment(reference(hash)) {
             segment.header.pointee.note(header)
         }
@@ -65,7 +66,18 @@ extension Stripe {
     /// All replicas have the record of this version, or something newer.
     package func commit(key: UnsafeRawBufferPointer, hash: UInt64, version: Version) {
         guard let slot = slot(key, hash: hash), slot.pointee.entry.header.pointee.version == version else { return }
+        commit(slot, hash: hash)
+    }
+
+    private func commit(_ slot: UnsafeMutablePointer<Slot>, hash: UInt64) {
+        guard slot.pointee.entry.header.pointee.isPending else { return }
         slot.pointee.entry.header.pointee.isPending = false
+        countPending(near: hash, by: -1)
+    }
+
+    @inline(never)
+    private func countPending(near hash: UInt64, by amount: Int) {
+        Segment(reference(hash))?.header.pointee.pendingCount += amount
     }
 
     private func insert(

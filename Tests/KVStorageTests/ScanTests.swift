@@ -84,10 +84,31 @@ struct ScanTests {
         var found: [[UInt8]: Version] = [:]
         var cursor: ScanCursor? = .start
         while let from = cursor {
-            cursor = store.scan(from: from, maxBytes: .max, budget: budget, onlyPending: true) {
+            cursor = store.scanPending(from: from, maxBytes: .max, budget: budget) {
                 found[Array($0.key)] = $0.version
             }
         }
         #expect(found == pending && !pending.isEmpty)
+    }
+
+    /// Writes wait while a new primary looks for these records.
+    @Test func fewPendingRecordsAmongManyAreOnePage() {
+        let store = ShardStore(pool: MemoryPool(hashMask: .max), stripeCount: 2)
+        func record(_ number: Int, time: UInt64) -> Record {
+            Record(key: bytes("key-\(number)"), value: [1], version: Version(time: time, writer: 1))
+        }
+        for number in 0..<30_000 { store.merge(record(number, time: 1), isPending: true, now: 1) }
+        for number in 1..<30_000 {
+            let first = record(number, time: 1)
+            switch number % 3 {
+            case 0: store.commit(first.key, first.version)
+            case 1: store.merge(first, now: 1)
+            default: store.merge(record(number, time: 2), now: 1)
+            }
+        }
+        store.merge(record(7, time: 3), isPending: true, now: 1)
+        var found: Set<[UInt8]> = []
+        let next = store.scanPending(from: .start, maxBytes: .max, budget: 200_000) { found.insert(Array($0.key)) }
+        #expect(next == nil && found == [bytes("key-0"), bytes("key-7")])
     }
 }

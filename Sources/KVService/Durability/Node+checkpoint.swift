@@ -66,12 +66,7 @@ extension Node {
             if run.cursor == .start { run.store = store }
             // What has come into another store since is in the log behind the checkpoint's beginning.
             guard let store, store === run.store else { return nil }
-            return store.scan(
-                from: run.cursor,
-                maxBytes: Self.sliceBytes,
-                budget: Self.sliceBudget,
-                onlyPending: false
-            ) {
+            return store.scan(from: run.cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
                 run.appender.append(
                     key: $0.key,
                     value: $0.value,
@@ -79,6 +74,7 @@ extension Node {
                     expiresAt: $0.expiresAt,
                     kind: $0.kind
                 )
+                return true
             }
         }
         run.cursor = next ?? .start

@@ -179,7 +179,7 @@ extension Node {
             let next = withStores { () -> ScanCursor? in
                 guard self.generation(of: shard) == generation, let store = table[shard].store?.takeUnretainedValue()
                 else { return nil }
-                return store.scan(from: cursor, maxBytes: 1 << 20, budget: 500_000, onlyPending: true) {
+                return store.scanPending(from: cursor, maxBytes: 1 << 20, budget: 500_000) {
                     records.append(Record($0, now: now))
                 }
             }
