@@ -104,6 +104,65 @@ extension ProcessTests {
                 residentBytes(cluster.server("n1").identifier) - before < (full - before) / 5
             }
         }
+
+        /// R12: it would begin a second, empty cluster beside the running one, or act on old views.
+        @Test(arguments: [false, true]) func aRegistryThatLostWritesStartsNoServer(hasBackup: Bool) async throws {
+            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], starts: false)
+            let (files, path) = (FileManager.default, cluster.directory.path + "/registry")
+            for node in cluster.nodes { try cluster.start(node, options: ["--registry", path]) }
+            try await cluster.waitReady()
+            try files.copyItem(atPath: path, toPath: path + ".old")
+            cluster.server("n2").signal(SIGTERM)
+            _ = try await cluster.server("n2").finish()
+            #expect(try await cluster.set("k", "v").exitCode == 0)
+
+            try files.moveItem(atPath: path, toPath: path + ".new")
+            if hasBackup { try files.moveItem(atPath: path + ".old", toPath: path) }
+            try cluster.start("n2", options: ["--registry", path])
+            let refused = try await cluster.server("n2").finish()
+            #expect(refused.exitCode != 0 && refused.errors.contains("has lost writes"), "\(refused)")
+
+            try files.removeItem(atPath: path)
+            try files.moveItem(atPath: path + ".new", toPath: path)
+            try cluster.start("n2", options: ["--registry", path])
+            try await cluster.waitReady()
+            #expect(try await cluster.get("k", "--node", "n2").text == "v")
+        }
+
+        /// A copy of the registry has no locks, as on another machine.
+        @Test func aSecondProcessOfARunningNodeDoesNotStart() async throws {
+            let cluster = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let path = cluster.directory.path + "/registry"
+            try cluster.start("n1", options: ["--registry", path])
+            try await cluster.waitReady()
+            try FileManager.default.copyItem(atPath: path, toPath: path + ".copy")
+            let words = ["server", "--shardmap", cluster.mapPath, "--node", "n1", "--registry", path + ".copy"]
+            let second = try await RunningProcess(words + ["--listen", "127.0.0.1:\(freePorts(1)[0])"]).finish()
+            #expect(second.exitCode != 0 && second.errors.contains("n1 is running already"), "\(second)")
+        }
+
+        @Test func aSecretFromAFileStaysOutOfTheRegistry() async throws {
+            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], starts: false)
+            func option(_ secret: String) throws -> [String] {
+                let file = cluster.directory.appendingPathComponent(UUID().uuidString)
+                try Data("\(secret)\n".utf8).write(to: file)
+                return ["--cluster-secret-file", file.path]
+            }
+            let secret = UUID().uuidString
+            try cluster.start("n1", options: option(secret))
+            try await eventually("n1 listens") { cluster.logs.contains("listening") }
+            for (options, advice) in try [
+                ([], "add --cluster-secret-file"), (option(secret + "x"), "another secret"), (option("x"), "too short"),
+            ] {
+                try cluster.start("n2", options: options)
+                let refused = try await cluster.server("n2").finish()
+                #expect(refused.exitCode != 0 && refused.errors.contains(advice), "\(refused)")
+            }
+            try cluster.start("n2", options: option(secret))
+            try await cluster.waitReady()
+            let grep = try RunningProcess(["-r", secret, cluster.directory.path + "/shardkv"], executable: "/bin/grep")
+            #expect(try await grep.finish().exitCode == 1)
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 internal import KVCore
 internal import KVHistory
+internal import KVRegistry
 internal import KVService
 internal import KVSharding
 internal import KVWire
@@ -24,7 +25,7 @@ final class Faults {
             (rates.crash, crash), (rates.stop, stop), (rates.hang, hang), (rates.suspension, suspend), (rates.cut, cut),
             (rates.refusal, refuse), (rates.slow, slow), (rates.map, changeMap), (rates.clock, setClock),
             (rates.registry, troubleRegistry), (rates.recovery, giveUp), (rates.stranger, intrude),
-            (rates.power, cutPower), (rates.disk, troubleDisk),
+            (rates.power, cutPower), (rates.disk, troubleDisk), (rates.twin, startTwice), (rates.restore, restore),
         ] {
             if let pause { plan(pause, act) }
         }
@@ -36,10 +37,12 @@ final class Faults {
         cluster.log("all is mended")
         cluster.mendAll()
         cluster.registry.heal()
+        cluster.repairRegistry()
         cluster.memoryLimits = [:]
         cluster.mendDisks()
         for name in scenario.nodes {
             cluster.processes[name]?.liftLimit()
+            cluster.endTwin(name)
             cluster.resume(name)
             if cluster.processes[name] == nil { cluster.start(name) }
         }
@@ -120,7 +123,7 @@ final class Faults {
         let name = (scenario.nodes + scenario.clients).randomElement(using: &random)!
         happened("clock")
         // Some are set wrong by decades. A write under way when all copies are lost may then take effect twice (R4).
-        let keepsCopies = scenario.rates.crash == nil && scenario.rates.stop == nil
+        let keepsCopies = scenario.rates.crash == nil && scenario.rates.stop == nil && scenario.rates.twin == nil
         let most = keepsCopies && random.chance(0.3) ? 1_000_000_000_000 : 100_000
         cluster.clocks[name, default: MachineClock()].offset = Int64(random.number(-100_000...most))
         cluster.log("the clock of \(name) is \(cluster.clocks[name]!.offset) ms ahead")
@@ -205,7 +208,7 @@ final class Faults {
 
     /// `shardkv recover --shard N --without NODE`, for a node that is really gone.
     private func giveUp() {
-        let gone = scenario.nodes.filter { cluster.processes[$0] == nil }
+        let gone = scenario.nodes.filter { cluster.processes[$0] == nil && cluster.twins[$0] == nil }
         guard let node = gone.randomElement(using: &random), let name = anyNode() else { return }
         happened("recovery")
         let shard = random.number(1...scenario.shardCount)
@@ -215,6 +218,26 @@ final class Faults {
             // It takes effect later, perhaps also without an answer.
             if let response = try? result.get(), !response.applies { cluster.recoveries.remove(shard) }
             cluster.log("recover shard \(shard) without \(node): \(result)")
+        }
+    }
+
+    /// On one machine, and with one disk, a lock prevents it.
+    private func startTwice() {
+        guard !scenario.isLocal, !scenario.hasDisks, cluster.registry.lost == nil,
+            let name = anyNode(where: { !$0.isHung && cluster.twins[$0.name] == nil })
+        else { return }
+        happened("second process")
+        cluster.startTwin(name, callers: Set((scenario.nodes + scenario.clients).filter { _ in random.chance(0.5) }))
+        later(duration()) { self.cluster.endTwin(name) }
+    }
+
+    /// Takes a backup of the registry, and restores it later.
+    private func restore() {
+        let backup = cluster.registry.table
+        later(duration()) { [self] in
+            guard cluster.restoreRegistry(backup) else { return }
+            happened("restored registry")
+            later(duration()) { self.cluster.repairRegistry() }
         }
     }
 
@@ -236,7 +259,8 @@ final class Faults {
         let entries = (0...UInt64(cluster.viewCount)).suffix(20).map {
             StoreRequest.Entry(shard: shard, view: $0 + 2, record: record)
         }
-        cluster.send(StoreRequest(entries: entries), from: "stranger", to: name, timeoutMilliseconds: 1000) { _ in }
+        let sender = SimulatedCluster.strangers.randomElement(using: &random)!
+        cluster.send(StoreRequest(entries: entries), from: sender, to: name, timeoutMilliseconds: 1000) { _ in }
     }
 
     // MARK: Maps and the registry

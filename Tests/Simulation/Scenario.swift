@@ -21,6 +21,10 @@ package struct Scenario: Sendable {
         package var recovery: ClosedRange<Int>?
         /// Somebody who is no server sends what only servers may.
         package var stranger: ClosedRange<Int>?
+        /// A node is started a second time, on another machine.
+        package var twin: ClosedRange<Int>?
+        /// The registry is restored from a backup.
+        package var restore: ClosedRange<Int>?
         package var power: ClosedRange<Int>?
         package var disk: ClosedRange<Int>?
 
@@ -122,6 +126,8 @@ package struct Scenario: Sendable {
             }
         }
         if random.chance(0.4) { addDisks(power: pause(0.7, 400...3000), trouble: pause(0.3, 400...3000)) }
+        rates.twin = pause(0.3, 500...3000)
+        rates.restore = pause(0.15, 300...2000)
     }
 
     /// The nodes keep their records, and lose their power now and then.

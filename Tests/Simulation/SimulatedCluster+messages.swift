@@ -2,6 +2,7 @@ internal import KVClient
 internal import KVCore
 internal import KVHistory
 internal import KVService
+internal import KVSharding
 package import KVWire
 
 /// Messages between processes, and what the network does to them.
@@ -10,6 +11,7 @@ extension SimulatedCluster {
     package func send<Request: RequestMessage>(
         _ request: Request,
         from sender: String,
+        as asker: SimulatedProcess? = nil,
         to name: String,
         timeoutMilliseconds: UInt64,
         _ done: @escaping (Result<Request.Response, RPCError>) -> Void
@@ -27,7 +29,7 @@ extension SimulatedCluster {
             finish(.failure(RPCError(.deadlineExceeded, "no answer from \(name)", reason: .indeterminate)))
         }
         // A connection leads from one process to another one.
-        let (asker, connected) = (processes[sender], processes[name])
+        let (asker, connected) = (asker ?? processes[sender], process(of: name, reachedFrom: sender))
         guard let connected, !network.refused.contains(Link(sender, name)) else {
             // A machine that is gone refuses nothing.
             if !darkMachines.contains(name) { fail(.refused, "\(name) refuses the connection") }
@@ -37,7 +39,7 @@ extension SimulatedCluster {
         // overtake the answer of what was executed.
         var hasArrived = false
         transmit(Link(sender, name), mayRepeat: !Self.needsStamp(request)) { [self] in
-            guard processes[name] === connected else {
+            guard lives(connected) else {
                 if !darkMachines.contains(name) { fail(.indeterminate, "the connection to \(name) is lost") }
                 return
             }
@@ -45,11 +47,11 @@ extension SimulatedCluster {
             hasArrived = true
             let call = isFirst ? connected.begin { fail(.indeterminate, "the connection to \(name) is lost") } : 0
             connected.whenAwake { [self] in
-                guard processes[name] === connected else { return }
+                guard lives(connected) else { return }
                 connected.answer(
                     request,
                     connection: (asker?.number ?? 0) << 32 | connected.number,
-                    from: asker,
+                    from: asker?.node.cluster ?? foreignCluster(of: sender),
                     timeoutMilliseconds: timeoutMilliseconds
                 ) { [self] result in
                     guard isFirst else { return }

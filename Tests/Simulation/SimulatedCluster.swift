@@ -18,7 +18,9 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var network: Network
     package var registry: SimulatedRegistry
     package private(set) var now = SimulatedCluster.beginning
-    package private(set) var processes: [String: SimulatedProcess] = [:]
+    package internal(set) var processes: [String: SimulatedProcess] = [:]
+    /// Earlier processes that still run, on another machine than their node's newest one.
+    var twins: [String: (process: SimulatedProcess, callers: Set<String>)] = [:]
     /// What happened, for people; empty unless it `isLogging`.
     package private(set) var events: [String] = []
     /// What nodes reported, in order.
@@ -52,7 +54,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// For how long nothing happened, anywhere.
     private var slept: UInt64 = 0
     /// When processes ended, as instants.
-    private var ends: [UInt64: UInt64] = [:]
+    var ends: [UInt64: UInt64] = [:]
     package private(set) var losses: [Loss] = []
     /// Shards that an operator may have given up.
     package var recoveries: Set<Int> = []
@@ -75,6 +77,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         self.isLocal = isLocal
         self.isLogging = isLogging
         registry = SimulatedRegistry()
+        _ = registry.table.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
     }
 
     // MARK: Time
@@ -117,6 +120,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         agenda = Agenda()
         network = Network()
         processes = [:]
+        twins = [:]
     }
 
     /// Microseconds, different and greater with each call: a total order of what happens.
@@ -131,6 +135,7 @@ package final class SimulatedCluster: @unchecked Sendable {
 
     /// Puts a map in force.
     package func publish(_ map: ShardMap) {
+        repairRegistry()
         let current = registry.table.entries(since: 0).first { $0.key == "map" }
         let change = RegistryChange(key: "map", expected: current?.revision ?? 0, value: Array(map.json().utf8))
         _ = registry.table.replace([change])
@@ -156,8 +161,9 @@ package final class SimulatedCluster: @unchecked Sendable {
         for name in processes.keys.sorted() {
             guard let process = processes[name] else { continue }
             after(UInt64.random(in: registry.delayMilliseconds, using: &random)) { [self] in
-                guard processes[name] === process, !registry.isAway(for: name) else { return }
-                process.whenAwake { process.node.registryChanged(self.registry.table.entries(since: 0)) }
+                guard processes[name] === process, !registry.isAway(for: name, process.number) else { return }
+                let entries = registry.table.entries(since: 0)
+                process.whenAwake { process.node.registryChanged(entries) }
             }
         }
     }
@@ -213,7 +219,9 @@ package final class SimulatedCluster: @unchecked Sendable {
     private func register(_ name: String, _ process: SimulatedProcess, _ disk: NodeRegistration.Disk?) {
         after(UInt64.random(in: registry.delayMilliseconds, using: &random)) { [self] in
             guard processes[name] === process else { return }
-            if registry.isAway(for: name) { return after(100) { self.register(name, process, disk) } }
+            if registry.isAway(for: name, process.number) || !isAdmitted(name) {
+                return after(100) { self.register(name, process, disk) }
+            }
             let key = "node/\(name)"
             let current = registry.table.entries(since: 0).first { $0.key == key }
             let registration = NodeRegistration(
@@ -240,6 +248,9 @@ package final class SimulatedCluster: @unchecked Sendable {
         if isDark { darkMachines.insert(name) } else { process.disconnect() }
         ended.insert(process.number)
         ends[process.number] = instant()
+        if let lost = registry.lost, !processes.values.contains(where: { lost.witnesses.contains($0.number) }) {
+            repairRegistry()
+        }
     }
 
     package func hang(_ name: String) {
@@ -258,7 +269,7 @@ package final class SimulatedCluster: @unchecked Sendable {
 
     private func tick(_ name: String, _ process: SimulatedProcess) {
         after(UInt64.random(in: 45...55, using: &random)) { [self] in
-            guard processes[name] === process else { return }
+            guard lives(process) else { return }
             if !process.isHung {
                 process.node.tick()
                 _ = process.handler.maintain(now: process.now)
@@ -275,6 +286,8 @@ package final class SimulatedCluster: @unchecked Sendable {
         viewCount += 1
         log("shard \(shard): view \(view.number) of \(names(view.members)), joining \(names(view.joining))")
         guard view.began == view.number, let old, !old.members.isEmpty else { return }
+        // R10 takes a node's new process for the end of its earlier one.
+        for member in old.members where twins[member.node]?.process.number == member.process { endTwin(member.node) }
         let leavesOlder = !view.recovering.isEmpty
         // The first one that merged them may have ended before it had all.
         let isAgain = leavesOlder && old.recovering.contains(where: \.isOutdated)

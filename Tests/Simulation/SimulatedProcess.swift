@@ -3,7 +3,7 @@ internal import KVLog
 internal import KVRegistry
 internal import KVSecurity
 package import KVService
-internal import KVSharding
+package import KVSharding
 internal import KVStorage
 package import KVWire
 internal import Synchronization
@@ -26,8 +26,6 @@ package final class SimulatedProcess {
     private let answers = Answers()
     private let output = OutputBuffer()
     private var lastRequest: UInt32 = 0
-    /// Connections on which the other side has proved to be a server.
-    private var introduced: Set<UInt64> = []
 
     /// Nil = it keeps its records in memory only.
     let log: RecordLog?
@@ -79,15 +77,15 @@ package final class SimulatedProcess {
     /// Has the handler answer an encoded request, at once or later.
     /// - Parameters:
     ///   - connection: a number for the pair of processes.
-    ///   - peer: the node and process that asks, if it is one.
+    ///   - cluster: that of the server that asks, if it is one.
     package func answer<Request: RequestMessage>(
         _ request: Request,
         connection: UInt64,
-        from peer: SimulatedProcess? = nil,
+        from cluster: ClusterIdentity? = nil,
         timeoutMilliseconds: UInt64,
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
-        if let peer, introduced.insert(connection).inserted { introduce(peer, connection) }
+        if let cluster, !handler.isMember(connection: connection) { introduce(cluster, connection) }
         lastRequest += 1
         let number = lastRequest
         answers.expect(number) { header, body in
@@ -119,11 +117,11 @@ package final class SimulatedProcess {
     /// By the steady clock.
     var now: UInt64 { surroundings.now }
 
-    private func introduce(_ peer: SimulatedProcess, _ connection: UInt64) {
+    private func introduce(_ cluster: ClusterIdentity, _ connection: UInt64) {
         let claim = ClusterSecret.Claim(
-            cluster: peer.node.cluster.name,
-            node: peer.name,
-            process: peer.number,
+            cluster: cluster.name,
+            node: "a server",
+            process: connection,
             serverChallenge: handler.hello(connection: connection, now: now).challenge,
             clientChallenge: [1, 2, 3]
         )
@@ -132,7 +130,7 @@ package final class SimulatedProcess {
             node: claim.node,
             process: claim.process,
             challenge: claim.clientChallenge,
-            proof: ClusterSecret(peer.node.cluster.secret).proof(of: claim, by: .client)
+            proof: ClusterSecret(cluster.secret).proof(of: claim, by: .client)
         )
         answer(request, connection: connection, timeoutMilliseconds: 0) { _ in }
     }

@@ -9,6 +9,9 @@ package struct SimulatedRegistry {
     /// How often the answer to a change is lost after it was made.
     package var lossProbability = 0.0
 
+    /// While the registry holds a backup: what it held before, and the processes that remember that.
+    var lost: (table: RegistryTable, witnesses: Set<UInt64>)?
+
     package init() {}
 
     mutating func heal() {
@@ -17,5 +20,8 @@ package struct SimulatedRegistry {
         lossProbability = 0
     }
 
-    func isAway(for node: String) -> Bool { cutOff?.contains(node) ?? true }
+    /// A process refuses to use a registry that is older than what it has seen.
+    func isAway(for node: String, _ process: UInt64) -> Bool {
+        cutOff?.contains(node) ?? true || lost?.witnesses.contains(process) == true
+    }
 }

@@ -22,8 +22,7 @@ final class SimulatedSurroundings: Surroundings, @unchecked Sendable {
 
     /// Runs `body` when the process is awake, if it still lives.
     private func then(_ body: @escaping () -> Void) {
-        guard let process = cluster.processes[name], process.number == self.process else { return }
-        process.whenAwake(body)
+        cluster.living(name, process)?.whenAwake(body)
     }
 
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) {
@@ -36,7 +35,8 @@ final class SimulatedSurroundings: Surroundings, @unchecked Sendable {
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        cluster.send(request, from: name, to: node, timeoutMilliseconds: UInt64(timeoutMilliseconds)) { result in
+        let (asker, timeout) = (cluster.living(name, process), UInt64(timeoutMilliseconds))
+        cluster.send(request, from: name, as: asker, to: node, timeoutMilliseconds: timeout) { result in
             self.then { completion(result) }
         }
     }
@@ -47,7 +47,7 @@ final class SimulatedSurroundings: Surroundings, @unchecked Sendable {
     ) {
         let cluster = cluster
         cluster.after(delay()) { [self] in
-            if cluster.registry.isAway(for: name) {
+            if cluster.registry.isAway(for: name, process) {
                 let error = RegistryError(.unavailable, "the registry can't be reached")
                 return cluster.after(delay()) { self.then { completion(.failure(error)) } }
             }
@@ -63,7 +63,7 @@ final class SimulatedSurroundings: Surroundings, @unchecked Sendable {
     func readRegistry(_ completion: @escaping @Sendable ([RegistryEntry]) -> Void) {
         let cluster = cluster
         cluster.after(delay()) { [self] in
-            if cluster.registry.isAway(for: name) { return }
+            if cluster.registry.isAway(for: name, process) { return }
             let entries = cluster.registry.table.entries(since: 0)
             cluster.after(delay()) { self.then { completion(entries) } }
         }

@@ -40,8 +40,7 @@ extension ReplicationCoordinator {
         actions.append(.findEnded(processes.sorted()))
     }
 
-    mutating func heartbeatEnded(_ name: String, sentAt: UInt64, _ result: Result<HeartbeatResponse, RPCError>)
-    {
+    mutating func heartbeatEnded(_ name: String, sentAt: UInt64, _ result: Result<HeartbeatResponse, RPCError>) {
         let index = peer(name)
         peers[index].isAsked = false
         switch result {

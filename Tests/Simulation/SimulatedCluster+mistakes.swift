@@ -1,0 +1,80 @@
+internal import KVRegistry
+internal import KVService
+internal import KVSharding
+internal import KVWire
+
+/// What operators do by mistake: they start a node twice, restore an old registry, and let two clusters meet.
+extension SimulatedCluster {
+    /// Starts a second process of a node, on a machine that cannot reach the first one. The first one does not hear
+    /// of it, and `callers` still reach it.
+    package func startTwin(_ name: String, callers: Set<String>) {
+        guard twins[name] == nil, let first = processes.removeValue(forKey: name) else { return }
+        log("\(name) runs twice; \(callers.sorted()) reach process \(first.number)")
+        twins[name] = (first, callers)
+        start(name)
+    }
+
+    func endTwin(_ name: String) {
+        guard let first = twins.removeValue(forKey: name)?.process else { return }
+        log("process \(first.number) of \(name) ends")
+        first.disconnect()
+        ends[first.number] = instant()
+    }
+
+    func living(_ name: String, _ number: UInt64) -> SimulatedProcess? {
+        if let process = processes[name], process.number == number { return process }
+        return twins[name].flatMap { $0.process.number == number ? $0.process : nil }
+    }
+
+    func lives(_ process: SimulatedProcess) -> Bool { living(process.name, process.number) != nil }
+
+    func process(of name: String, reachedFrom sender: String) -> SimulatedProcess? {
+        if let twin = twins[name], twin.callers.contains(sender) { return twin.process }
+        return processes[name]
+    }
+
+    // MARK: The registry
+
+    /// R12 needs a running server, and that each one has seen something newer than the backup.
+    /// - Returns: false = that is not so, and nothing happened.
+    func restoreRegistry(_ backup: RegistryTable) -> Bool {
+        guard registry.lost == nil, twins.isEmpty, !processes.isEmpty,
+            processes.values.allSatisfy({ hello(of: $0).registryRevision > backup.revision })
+        else { return false }
+        log("the registry goes back to revision \(backup.revision)")
+        // Also ended processes: a change of theirs may be under way.
+        registry.lost = (registry.table, Set(processes.values.map(\.number)).union(ends.keys))
+        registry.table = backup
+        return true
+    }
+
+    /// The operator finds the newest backup.
+    func repairRegistry() {
+        guard let lost = registry.lost else { return }
+        log("the registry has its newest state again")
+        registry.table = lost.table
+        registry.lost = nil
+        tellNodes()
+    }
+
+    func isAdmitted(_ name: String) -> Bool {
+        let admission = Admission(node: name, registry: "", entries: registry.table.entries(since: 0))
+        return ablations.contains(.admission)
+            || processes.allSatisfy { $0.key == name || admission.objection(of: hello(of: $0.value)) == nil }
+    }
+
+    private func hello(of process: SimulatedProcess) -> Hello { process.handler.hello(connection: 0, now: process.now) }
+
+    // MARK: Other clusters
+
+    /// Senders that are no members: a client, a server of another cluster, and one that knows this cluster's name.
+    static let strangers = ["stranger", "neighbour", "impostor"]
+
+    func foreignCluster(of sender: String) -> ClusterIdentity? {
+        switch sender {
+        case "neighbour": ClusterIdentity(name: "other", shardCount: identity.shardCount, secret: identity.secret)
+        case "impostor": ClusterIdentity(name: identity.name, shardCount: identity.shardCount, secret: "guessed")
+        default: nil
+        }
+    }
+}
