@@ -9,7 +9,7 @@ public enum RoutingHash {
 
     /// 64 bits that tell keys apart, the same on every node. The lower 32 are the FNV-1 hash: in a product they depend
     /// on nothing above them, so the upper 32 come at no cost.
-    @inlinable
+    @inlinable @inline(__always)
     public static func fingerprint(_ key: UnsafeRawBufferPointer) -> UInt64 {
         var hash: UInt64 = 2_166_136_261
         guard var next = key.baseAddress else { return hash }

@@ -9,7 +9,7 @@ extension TimeToLive {
     /// - Parameters:
     ///   - stamped: milliseconds since 1970; 0 = there is none.
     ///   - ttlMilliseconds: 0 = `stamped` alone counts. Not negative.
-    @inlinable
+    @inlinable @inline(__always)
     public static func deadline(stamped: UInt64, ttlMilliseconds: Int64, now: UInt64) -> UInt64 {
         if ttlMilliseconds == 0 { return min(stamped, latest) }
         let own = deadline(ttlMilliseconds: ttlMilliseconds, now: now)

@@ -26,7 +26,7 @@ struct EntryHeader {
         self.valueCount = UInt32(valueCount)
     }
 
-    @inlinable
+    @inlinable @inline(__always)
     var kind: RecordKind {
         unsafe RecordKind(rawValue: UInt8(truncatingIfNeeded: kindAndKeyCount >> Self.kindShift)).unsafelyUnwrapped
     }

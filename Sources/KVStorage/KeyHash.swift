@@ -14,7 +14,7 @@ struct KeyHash: Sendable {
         self.mask = mask
     }
 
-    @inlinable
+    @inlinable @inline(__always)
     func callAsFunction(_ key: UnsafeRawBufferPointer) -> UInt64 {
         guard let bytes = key.baseAddress else { return finish(0, 0, seed: second, count: 0) }
         let count = key.count

@@ -57,7 +57,7 @@ public struct Stripe {
     }
 
     /// Starts loading the record that `find` would look at first.
-    @inlinable
+    @inlinable @inline(__always)
     public func prefetchRecord(_ hash: UInt64) {
         let reference = reference(hash)
         guard let slots = reference.slots else { return }
@@ -72,7 +72,7 @@ public struct Stripe {
                 linux_prefetch(address + 64)
                 return
             }
-            index += 1
+            index &+= 1
             if index == capacity { index = 0 }
         }
     }
@@ -97,11 +97,11 @@ public struct Stripe {
     @inlinable
     func directoryIndex(_ hash: UInt64) -> Int {
         // In two steps, because a shift by 64 is none.
-        Int((hash >> 1) &>> (63 - UInt64(state.pointee.directoryDepth)))
+        Int((hash >> 1) &>> (63 &- UInt64(state.pointee.directoryDepth)))
     }
 
     /// The slot of `key`, or nil.
-    @inlinable
+    @inlinable @inline(__always)
     func slot(_ key: UnsafeRawBufferPointer, hash: UInt64) -> UnsafeMutablePointer<Slot>? {
         let reference = reference(hash)
         guard let slots = reference.slots else { return nil }
@@ -114,7 +114,7 @@ public struct Stripe {
                 linux_prefetch(slots[index].entry.address + 64)
                 if slots[index].entry.hasKey(key) { return slots + index }
             }
-            index += 1
+            index &+= 1
             if index == capacity { index = 0 }
         }
         return nil

@@ -31,6 +31,7 @@ extension NodeHandler {
         }
     }
 
+    @inline(__always)
     private func stage(isDecoded: Bool, at index: Int) {
         guard isDecoded else { return staged.refuse(at: index, .malformed) }
         let mutation = staged.mutations + index
@@ -46,6 +47,7 @@ extension NodeHandler {
     }
 
     /// Checks the key and finds where it lives.
+    @inline(__always)
     private func locate(_ key: UnsafeRawBufferPointer, _ kind: StagedBatch.Kind, at index: Int) {
         if key.isEmpty { return staged.refuse(at: index, .emptyKey) }
         if key.count > node.limits.maxKeyBytes { return staged.refuse(at: index, .longKey(bytes: key.count)) }
