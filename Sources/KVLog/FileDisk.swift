@@ -144,6 +144,8 @@ private final class SystemFile: DiskFile {
 
     func flush() throws(DiskError) {
         if fdatasync(descriptor) != 0 { throw DiskError(errno, "flush \(name)") }
+        var status = stat()
+        if fstat(descriptor, &status) == 0, status.st_nlink == 0 { throw DiskError("flush \(name)", "it was removed") }
     }
 
     /// What one call takes (`IOV_MAX`).

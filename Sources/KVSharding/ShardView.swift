@@ -11,7 +11,7 @@ package struct ShardView: Sendable, Hashable {
         package var incarnation: UInt64
         /// Tells whether the system knows that the replica's process has ended.
         package var process: UInt64
-        /// The number of the view in which it joined; 0 = its records are those of an earlier one, and some are missing.
+        /// The number of the view in which it joined; 0 = its disk lacks records of the shard.
         package var joined: UInt64
 
         package var isOutdated: Bool { joined == 0 }
@@ -115,14 +115,24 @@ package struct NodeRegistration: Sendable, Hashable {
 
     /// What a node's disk held at its start.
     package struct Disk: Sendable, Hashable {
-        /// The last one whose records are there; 0 = there was nothing.
-        package var incarnation: UInt64
-        /// Nothing is missing that had been on the disk.
-        package var isWhole: Bool
+        package enum State: String, Sendable {
+            case whole
+            /// The disk failed or was full, so some records were never written. All durable ones are there.
+            case incomplete
+            /// Records are missing that had been on the disk.
+            case damaged
+        }
 
-        package init(incarnation: UInt64 = 0, isWhole: Bool = true) {
-            self.incarnation = incarnation
-            self.isWhole = isWhole
+        /// The last ones that wrote to this very disk, the newest first.
+        package var incarnations: [UInt64]
+        package var state: State
+
+        /// The newest; 0 = the disk is new.
+        package var incarnation: UInt64 { incarnations.first ?? 0 }
+
+        package init(incarnations: [UInt64], state: State) {
+            self.incarnations = incarnations
+            self.state = state
         }
     }
 
@@ -132,11 +142,11 @@ package struct NodeRegistration: Sendable, Hashable {
         self.disk = disk
     }
 
-    /// `{"address": "10.0.0.1", "port": 9000, "process": 4711, "disk": 12, "whole": true}`; the last two only where
-    /// there is a disk.
+    /// `{"address": "10.0.0.1", "port": 9000, "process": 4711, "disk": [12, 3], "state": "whole"}`; the last two only
+    /// where there is a disk.
     package var json: [UInt8] {
         let place = "\"address\": \(JSONText.quoted(address.host)), \"port\": \(address.port)"
-        let data = disk.map { ", \"disk\": \($0.incarnation), \"whole\": \($0.isWhole)" } ?? ""
+        let data = disk.map { ", \"disk\": \($0.incarnations), \"state\": \"\($0.state.rawValue)\"" } ?? ""
         return Array("{\(place), \"process\": \(process)\(data)}".utf8)
     }
 
@@ -147,7 +157,9 @@ package struct NodeRegistration: Sendable, Hashable {
         self.init(
             address: NodeAddress(host: host, port: Int(port)),
             process: process,
-            disk: document.number("disk").map { Disk(incarnation: $0, isWhole: document["whole"] == .boolean(true)) }
+            disk: document.string("state").map {
+                Disk(incarnations: document.numbers("disk"), state: Disk.State(rawValue: $0) ?? .damaged)
+            }
         )
     }
 }
@@ -195,6 +207,11 @@ private struct RegistryDocument {
 
     func number(_ name: String) -> UInt64? {
         if case .number(let text)? = self[name] { UInt64(text) } else { nil }
+    }
+
+    func numbers(_ name: String) -> [UInt64] {
+        guard case .array(let items)? = self[name] else { return [] }
+        return items.compactMap { if case .number(let text) = $0 { UInt64(text) } else { nil } }
     }
 
     func string(_ name: String) -> String? {

@@ -166,5 +166,15 @@ extension ProcessTests {
             _ = try await client.set(key, key)
             await client.close()
         }
+
+        @Test func aRemovedDirectoryTakesNoDurableWrite() async throws {
+            let cluster = try Cluster(nodes: 1, shards: [[1]], keepsData: true)
+            try await cluster.waitReady()
+            try await eventually("it is removed") {
+                (try? FileManager.default.removeItem(atPath: cluster.dataPath("n1"))) != nil
+            }
+            #expect(try await cluster.set("k", "v", "--durable").exitCode != 0)
+            #expect(try await cluster.set("k", "v").exitCode == 0)
+        }
     }
 }

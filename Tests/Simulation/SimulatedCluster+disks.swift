@@ -76,5 +76,14 @@ extension SimulatedCluster {
     /// The machine gets another disk, with nothing on it.
     package func replaceDisk(_ name: String) { disks[name] = nil }
 
+    /// Flips a bit of a value that is on the machine's disk.
+    package func damage(_ value: String, on name: String) throws {
+        let disk = disk(name)
+        for file in try disk.names() {
+            guard let place = disk.contents(of: file)?.firstRange(of: Array(value.utf8)) else { continue }
+            disk.flipBit(8 * place.lowerBound, of: file)
+        }
+    }
+
     package func mendDisks() { for name in disks.keys.sorted() { setDiskFaults(name, failures: 0, isFull: false) } }
 }

@@ -169,4 +169,28 @@ import Testing
             #expect(value == "new" || !isBack && value == "old", story(cluster))
         }
     }
+
+    /// R10: n2 left first, so n1 alone has all records. However often n1 starts without them, n2's disk is kept.
+    @Test(arguments: [false, true]) func aBadDiskOfTheLastMemberWaitsForOlderOnes(isDamaged: Bool) throws {
+        let (cluster, map) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
+            $0.hasDisks = true
+            $0.unaskedCheckpoints = []
+        }
+        #expect(cluster.set("key", "precious", on: "n1") == "done")
+        cluster.crash("n2")
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.set("later", "value", on: "n1") == "done")
+        cluster.crash("n1")
+        if isDamaged { try cluster.damage("precious", on: "n1") } else { cluster.replaceDisk("n1") }
+        for _ in 1...2 {
+            cluster.crash("n1")
+            cluster.start("n1")
+            cluster.run(milliseconds: 5000)
+            #expect(cluster.processes["n1"]?.node.state(of: 1) == .waiting, story(cluster))
+        }
+        cluster.start("n2")
+        #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
+        #expect(cluster.get("key", on: "n1") == "precious", story(cluster))
+        #expect(cluster.reports.contains { if case .lost = $0.event { true } else { false } })
+    }
 }

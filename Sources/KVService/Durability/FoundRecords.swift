@@ -6,18 +6,13 @@ package import KVStorage
 /// What a node finds on its disk at its start, by shard. Whether it is of use is for the shards' views to say (R10).
 package struct FoundRecords: Sendable {
     let stores: [Int: ShardStore]
-    /// Nothing is missing that had been on the disk.
-    let isWhole: Bool
-    /// The last one whose records are there; 0 = there was nothing.
-    let incarnation: UInt64
+    /// As the node registers it.
+    package let disk: NodeRegistration.Disk
     /// The greatest `Version.time` of all records.
     let time: UInt64
 
     /// Live records by shard.
     package var liveCounts: [Int: Int] { stores.mapValues { $0.statistics.liveCount } }
-
-    /// As the node registers it.
-    package var disk: NodeRegistration.Disk { .init(incarnation: incarnation, isWhole: isWhole) }
 
     /// Reads all that the disk holds; the greatest version of each key stays.
     /// - Parameters:
@@ -56,18 +51,25 @@ package struct FoundRecords: Sendable {
         for (store, time) in zip(stores, NodeNote.numbers(notes[NodeNote.droppedTimes] ?? [])) {
             store.raiseDroppedTime(to: time)
         }
-        incarnation = NodeNote.numbers(notes[NodeNote.incarnation] ?? []).first ?? 0
-        isWhole = recovery.report.faults.isEmpty
+        let faults = recovery.report.faults
+        disk = NodeRegistration.Disk(
+            incarnations: NodeNote.numbers(notes[NodeNote.incarnation] ?? []),
+            state: faults.isEmpty ? .whole : faults == [.incomplete] ? .incomplete : .damaged
+        )
         self.stores = Dictionary(uniqueKeysWithValues: stores.enumerated().map { ($0.offset + 1, $0.element) })
             .filter { $0.value.statistics != ShardStatistics() || $0.value.droppedTime > 0 }
     }
 }
 
 extension RecordLog {
+    /// So often a node may start while a shard waits for another node. After that its disk counts as an older one.
+    private static let keptIncarnations = 256
+
     /// Whose records the log has from now on. Only then may others count on them.
     /// - Returns: false = the disk fails.
     package func begin(incarnation: UInt64, now: UInt64) -> Bool {
-        setNote(NodeNote.incarnation, to: NodeNote.bytes([incarnation]))
+        let earlier = NodeNote.numbers(note(NodeNote.incarnation) ?? []).prefix(Self.keptIncarnations)
+        setNote(NodeNote.incarnation, to: NodeNote.bytes([incarnation] + earlier))
         return flush(now: now)
     }
 }

@@ -1,5 +1,6 @@
 import KVCore
 import KVLog
+import KVSharding
 import KVStorage
 import Synchronization
 
@@ -60,7 +61,7 @@ final class NodeLog: Sendable {
     init(_ records: RecordLog, _ found: FoundRecords?, isAlwaysDurable: Bool, now: UInt64) {
         self.records = records
         self.isAlwaysDurable = isAlwaysDurable
-        hasFoundLess = found?.isWhole == false
+        hasFoundLess = found.map { $0.disk.state != .whole } ?? false
         foundTime = found?.time ?? 0
         appender = records.makeAppender()
         state = Mutex(State(found: found?.stores ?? [:]))

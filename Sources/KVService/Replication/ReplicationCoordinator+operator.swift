@@ -12,8 +12,8 @@ extension ReplicationCoordinator {
 
     /// The nodes for whose records, or answers, a shard waits here.
     func awaited(_ replica: Replica) -> [String] {
-        guard let view = replica.view, state(of: replica) == .waiting else { return [] }
-        if isLost(view, replica) { return disks(of: view, replica).filter { !isBack($0) }.map(\.node) }
+        guard let view = replica.view, [.waiting, .joining].contains(state(of: replica)) else { return [] }
+        if isLost(view, replica) { return awaitedDisks(of: view, replica) }
         return view.members.map(\.node).filter { $0 != node && !isInContact($0) }
     }
 
@@ -33,22 +33,23 @@ extension ReplicationCoordinator {
             return no("there is no shard \(request.shard): the cluster has \(replicas.count)")
         }
         let replica = replicas[request.shard - 1]
-        guard let view = replica.view, let member = view.member(request.node) else {
+        guard let view = replica.view, view.member(request.node) != nil || awaited(replica).contains(request.node) else {
             return no("shard \(request.shard) does not wait for \(request.node); nothing to do")
         }
-        if isInContact(member.node) || member.node == node {
-            return no("\(member.node) is there and answers; nothing to do")
+        if isInContact(request.node) || request.node == node {
+            return no("\(request.node) is there and answers; nothing to do")
         }
         guard map?.members(of: request.shard).contains(node) == true || replica.joined > 0 else {
             return no("no other node is to have shard \(request.shard): give it one in the shard map first")
         }
-        let others = view.members.filter { $0.node != request.node }
+        let holders = view.member(request.node) == nil ? view.recovering : view.members
+        let others = holders.filter { $0.node != request.node && !$0.isOutdated }
             .filter { !replica.givenUp.contains($0.node) && (!ended.contains($0.process) || hasDisk($0.node)) }
-        return RecoverResponse(text: consequence(of: request, others), applies: true)
+        return RecoverResponse(text: consequence(of: request, view, others), applies: true)
     }
 
     /// - Parameter others: who else has all records.
-    private func consequence(of request: RecoverRequest, _ others: [ShardView.Replica]) -> String {
+    private func consequence(of request: RecoverRequest, _ view: ShardView, _ others: [ShardView.Replica]) -> String {
         let shard = "shard \(request.shard)"
         if others.contains(where: { isInContact($0.node) && !isOver($0) }) {
             return "\(shard) goes on with \(others.map(\.node).listed); nothing is lost"
@@ -57,7 +58,7 @@ extension ReplicationCoordinator {
             return "\(shard) goes on with the disk of \(others.map(\.node).listed): what was written in the last "
                 + "second before its end may be lost"
         }
-        let older = olderDisks(of: request.shard).map(\.node)
+        let older = olderDisks(of: view, replicas[request.shard - 1]).map(\.node)
         if older.isEmpty {
             return "no other node has a copy of \(shard): it begins EMPTY, and all of its records are lost"
         }
