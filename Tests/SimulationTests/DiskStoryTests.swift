@@ -193,4 +193,23 @@ import Testing
         #expect(cluster.get("key", on: "n1") == "precious", story(cluster))
         #expect(cluster.reports.contains { if case .lost = $0.event { true } else { false } })
     }
+
+    @Test(arguments: [Int64(-600_000), 600_000]) func timesToLiveOutliveAClockThatWasCorrected(error: Int64) throws {
+        let (cluster, map) = try makeCluster([["n1"]], ["n1"]) {
+            $0.hasDisks = true
+            $0.unaskedCheckpoints = []
+            $0.clocks["n1"] = MachineClock(offset: error)
+        }
+        #expect(cluster.set("before", "value", ttlMilliseconds: 20_000, on: "n1") == "done")
+        cluster.clocks = [:]
+        cluster.run(milliseconds: 2000)
+        #expect(cluster.set("after", "value", ttlMilliseconds: 20_000, on: "n1") == "done")
+        cluster.crash("n1")
+        cluster.start("n1")
+        #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
+        for expected in ["value", "nothing"] {
+            for key in ["before", "after"] { #expect(cluster.get(key, on: "n1") == expected) }
+            cluster.run(milliseconds: 20_000)
+        }
+    }
 }

@@ -33,8 +33,8 @@ func makeCluster(
 
 extension SimulatedCluster {
     /// - Returns: "done", or what else came of it.
-    func set(_ key: String, _ value: String, on node: String) -> String {
-        write(SetRequest(key: Array(key.utf8), value: Array(value.utf8)), on: node)
+    func set(_ key: String, _ value: String, ttlMilliseconds: Int64 = 0, on node: String) -> String {
+        write(SetRequest(key: Array(key.utf8), value: Array(value.utf8), ttlMilliseconds: ttlMilliseconds), on: node)
     }
 
     func delete(_ key: String, on node: String) -> String { write(DeleteRequest(key: Array(key.utf8)), on: node) }

@@ -71,7 +71,7 @@ extension Node {
                     key: $0.key,
                     value: $0.value,
                     version: $0.version,
-                    expiresAt: $0.expiresAt,
+                    expiresAt: onDisk($0.expiresAt),
                     kind: $0.kind
                 )
                 return true

@@ -21,6 +21,10 @@ extension Node {
         return reason == nil
     }
 
+    /// A deadline as the disk keeps it.
+    @inline(__always)
+    func onDisk(_ deadline: UInt64) -> UInt64 { deadline == 0 ? 0 : log?.byWallClock(deadline) ?? deadline }
+
     /// Answers when the record is on this node's disk.
     func finish(
         _ address: ReplyAddress,

@@ -38,6 +38,8 @@ final class NodeLog: Sendable {
         var outdated: [Int: Int] = [:]
         /// The checkpoints that have begun.
         var checkpointCount = 0
+        /// The checkpoint that writes all deadlines anew, because the wall clock was set.
+        var clockCheckpoint: Int?
         var wakeUp: (@Sendable () -> Void)?
     }
 
@@ -56,6 +58,11 @@ final class NodeLog: Sendable {
     /// When the disk last had everything, and when the checkpoint under way began, by the steady clock.
     private let completeAt: Atomic<UInt64>
     private let checkpointAt = Atomic<UInt64>(.max)
+
+    /// How far the wall clock is ahead of the steady one, in milliseconds. The disk has deadlines by the wall clock,
+    /// because the next process has another steady clock.
+    private let wallAhead = Atomic<Int64>(0)
+    private static let wallToleranceMilliseconds: UInt64 = 1000
 
     /// - Parameter now: the steady clock.
     init(_ records: RecordLog, _ found: FoundRecords?, isAlwaysDurable: Bool, now: UInt64) {
@@ -135,6 +142,19 @@ final class NodeLog: Sendable {
     /// For how long the disk has not had everything, in milliseconds.
     func unflushed(now: UInt64) -> UInt64 { now - min(now, completeAt.load(ordering: .relaxed)) }
 
+    // MARK: Deadlines
+
+    func noteClocks(now: UInt64, wall: UInt64) {
+        let ahead = Int64(clamping: wall) - Int64(clamping: now)
+        guard (ahead - wallAhead.load(ordering: .relaxed)).magnitude > Self.wallToleranceMilliseconds else { return }
+        wallAhead.store(ahead, ordering: .relaxed)
+        state.withLock { $0.clockCheckpoint = $0.checkpointCount + 1 }
+    }
+
+    func byWallClock(_ deadline: UInt64) -> UInt64 {
+        UInt64(max(1, Int64(min(deadline, TimeToLive.latest)) + wallAhead.load(ordering: .relaxed)))
+    }
+
     // MARK: What the disk held
 
     func found(_ shard: Int) -> ShardStore? { state.withLock { $0.found[shard] } }
@@ -156,9 +176,9 @@ final class NodeLog: Sendable {
 
     // MARK: Checkpoints
 
-    /// A replica waits for one.
+    /// A replica waits for one, or the deadlines on the disk are wrong.
     var needsCheckpoint: Bool {
-        state.withLock { state in state.barriers.contains { $0.needsCheckpoint(state.outdated) } }
+        state.withLock { state in state.clockCheckpoint != nil || state.barriers.contains { $0.needsCheckpoint(state.outdated) } }
     }
 
     /// When the checkpoint under way began: until it is complete, tombstones stay that are not much older
@@ -179,6 +199,7 @@ final class NodeLog: Sendable {
         guard isComplete else { return }
         let wakeUp = state.withLock { state in
             state.outdated = state.outdated.filter { $0.value > number }
+            if let wanted = state.clockCheckpoint, wanted <= number { state.clockCheckpoint = nil }
             return state.wakeUp
         }
         wakeUp?()

@@ -174,7 +174,7 @@ extension Node {
         case .superseded: return true
         // Again: an earlier attempt may not have got to the disk.
         case .stored, .unchanged:
-            appender?.append(key: key, value: value, version: record.version, expiresAt: expiresAt, kind: record.kind)
+            appender?.append(key: key, value: value, version: record.version, expiresAt: onDisk(expiresAt), kind: record.kind)
             return true
         }
     }

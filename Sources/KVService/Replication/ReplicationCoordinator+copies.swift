@@ -25,6 +25,10 @@ extension ReplicationCoordinator {
             return
         }
         let source = sources[(shard + replica.copyAttempts) % sources.count]
+        if view.recovering.isEmpty, peers[peerIndex[source]!].clockAhead.magnitude > Self.clockMilliseconds {
+            // The disk's deadlines may be wrong by as much, and digests do not show that.
+            actions.append(.forgetDisk(shard))
+        }
         copyCount += 1
         change(shard) { $0.isCopying = true }
         actions.append(.copy(shard: shard, joined: replica.joined, source: source))

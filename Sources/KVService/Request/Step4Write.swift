@@ -152,7 +152,7 @@ extension NodeHandler {
             key: mutation.pointee.key,
             value: mutation.pointee.value,
             version: version,
-            expiresAt: expiresAt,
+            expiresAt: node.onDisk(expiresAt),
             kind: mutation.pointee.kind
         )
     }

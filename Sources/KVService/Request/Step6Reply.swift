@@ -139,7 +139,7 @@ extension NodeHandler {
                     key: key,
                     value: value,
                     version: record.version,
-                    expiresAt: record.expiresAt,
+                    expiresAt: node.onDisk(record.expiresAt),
                     kind: record.kind
                 )
             }
