@@ -39,10 +39,11 @@ package final class Recovery: Sendable {
             throw .otherOwner(found: manifest.identity, expected: identity)
         }
         self.manifest = manifest
+        let isUnfinished = identity == nil && manifest.identity.node == LogIdentity.backupNode && !manifest.isClosed
         state = Mutex(
             State(
                 outcomes: .init(repeating: nil, count: manifest.files.count),
-                faults: manifest.isComplete ? [] : [.incomplete]
+                faults: isUnfinished ? [.unfinishedBackup] : manifest.isComplete ? [] : [.incomplete]
             )
         )
     }

@@ -2,6 +2,8 @@
 package enum LogFault: Sendable, Hashable, CustomStringConvertible {
     /// The disk failed or was full while the node ran: some records were never written.
     case incomplete
+    /// `shardkv backup` failed, or was interrupted.
+    case unfinishedBackup
     /// A file that the manifest names.
     case unreadable(DiskError)
     case damaged(file: String, bytes: Range<Int>)
@@ -9,11 +11,17 @@ package enum LogFault: Sendable, Hashable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .incomplete: "some records were never written: the disk failed, was full or too slow"
+        case .unfinishedBackup: "the backup was not finished"
         case .unreadable(let error): "\(error)"
         case .damaged(let name, let bytes):
             "\(name): damaged from byte \(bytes.lowerBound) to \(bytes.upperBound)"
         }
     }
+}
+
+extension LogIdentity {
+    /// What a backup has in the place of a node's name.
+    package static let backupNode = "(backup)"
 }
 
 /// What a data directory held.

@@ -58,5 +58,16 @@ extension ProcessTests {
             #expect(restored.exitCode == 0, "\(restored)")
             try await expectAll(target)
         }
+
+        @Test func aBackupThatFailedIsNoBackup() async throws {
+            let cluster = try Cluster(nodes: 2, shards: [[1], [2]])
+            try await cluster.waitReady()
+            let backup = cluster.directory.appendingPathComponent("backup").path
+            #expect(try await shardkv("backup", backup, "--node", "n1", "--shardmap", cluster.mapPath).exitCode == 2)
+            #expect(try await shardkv("log", "check", backup).errors.contains("not finished"))
+            let refused = try await shardkv("restore", backup, "--shardmap", cluster.mapPath)
+            #expect(refused.exitCode == 2 && refused.errors.contains("--allow-damage"), "\(refused)")
+            #expect(try await shardkv("restore", backup, "--allow-damage", "--shardmap", cluster.mapPath).exitCode == 0)
+        }
     }
 }

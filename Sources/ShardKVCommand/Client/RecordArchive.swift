@@ -30,11 +30,13 @@ struct RecordArchive {
         self.bytes = bytes
     }
 
-    /// One of `count` parts of all keys. Records that are damaged are told on standard error, and missing.
-    func read(part: Int, of count: Int) throws(CommandFailure) -> [Record] {
+    /// One of `count` parts of all keys.
+    /// - Parameter allowsDamage: a directory that lacks records is a warning, not an error.
+    func read(part: Int, of count: Int, allowsDamage: Bool) throws(CommandFailure) -> [Record] {
         let now = SteadyClock.wallMilliseconds
         let pool = MemoryPool(limitBytes: 0, hashSeed: .random(in: .min ... .max))
         let store = ShardStore(pool: pool, stripeCount: 8, bucketCount: 16)
+        var faults: [String] = []
         for (path, disk) in disks {
             do throws(LogError) {
                 let recovery = try Recovery(disk: disk, identity: nil)
@@ -53,11 +55,13 @@ struct RecordArchive {
                         now: now
                     )
                 }) {}
-                if part == 0 {
-                    for fault in recovery.report.faults { StandardStream.note("warning: \(path): \(fault)") }
-                }
+                faults += recovery.report.faults.map { "\(path): \($0)" }
             } catch { throw CommandFailure("\(path): \(error)") }
         }
+        if let fault = faults.first, !allowsDamage {
+            throw CommandFailure("\(fault); add --allow-damage to restore what is left")
+        }
+        for fault in faults where part == 0 { StandardStream.note("warning: \(fault)") }
         var records: [Record] = []
         _ = store.scan(from: .start, maxBytes: .max, withTombstones: false, now: now) {
             records.append(Record(key: Array($0.key), value: Array($0.value), deadline: $0.expiresAt))

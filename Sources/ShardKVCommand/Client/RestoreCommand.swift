@@ -24,6 +24,9 @@ struct RestoreCommand: AsyncParsableCommand {
     @Flag(help: "Leave keys alone that have a value.")
     var ifAbsent = false
 
+    @Flag(help: "Restore what is left of a damaged directory, or of a backup that was not finished.")
+    var allowDamage = false
+
     @OptionGroup var options: ClientOptions
 
     /// What is kept in memory at a time, by the size of the files.
@@ -36,7 +39,7 @@ struct RestoreCommand: AsyncParsableCommand {
             var count = (set: 0, left: 0)
             let partCount = archive.bytes / Self.partBytes + 1
             for part in 0..<partCount {
-                let records = try archive.read(part: part, of: partCount)
+                let records = try archive.read(part: part, of: partCount, allowsDamage: allowDamage)
                 let setCount = try await set(records, client)
                 count = (count.set + setCount, count.left + records.count - setCount)
             }

@@ -22,7 +22,10 @@ struct ShardReader {
             throw CommandFailure("INVALID_ARGUMENT: there is no shard \(shard); the map has 1…\(map.numShards)")
         }
         var request = GetShardContentsRequest(shard: shard, maxPageBytes: Self.pageBytes)
-        var page = try await firstPage(request, from: options.node.map { [$0] } ?? map.members(of: shard))
+        // While a shard moves, other nodes have it than those that the map wants.
+        let wanted = map.members(of: shard)
+        let nodes = wanted.isEmpty ? [] : wanted + map.nodeNames.filter { !wanted.contains($0) }
+        var page = try await firstPage(request, from: options.node.map { [$0] } ?? nodes)
         while true {
             try take(page.response.values)
             guard !page.response.nextPageToken.isEmpty else { return }
@@ -42,7 +45,7 @@ struct ShardReader {
         for node in nodes {
             do throws(ShardKVError) {
                 return (node, try await client.send(request, to: node, timeout: options.readTimeout))
-            } catch { failure = CommandFailure(error) }
+            } catch { if node == nodes[0] { failure = CommandFailure(error) } }
         }
         throw failure
     }
