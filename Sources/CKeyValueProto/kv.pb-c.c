@@ -4210,7 +4210,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
   (ProtobufCMessageInit) kv__heartbeat_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[8] =
+static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[9] =
 {
   {
     "process",
@@ -4308,12 +4308,25 @@ static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "leaving",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, leaving),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   4,   /* field[4] = change */
   2,   /* field[2] = granted */
   6,   /* field[6] = has_room */
   1,   /* field[1] = incarnation */
+  8,   /* field[8] = leaving */
   0,   /* field[0] = process */
   7,   /* field[7] = unflushed_ms */
   3,   /* field[3] = views */
@@ -4322,7 +4335,7 @@ static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__heartbeat_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
 {
@@ -4332,7 +4345,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
   "Kv__HeartbeatResponse",
   "kv",
   sizeof(Kv__HeartbeatResponse),
-  8,
+  9,
   kv__heartbeat_response__field_descriptors,
   kv__heartbeat_response__field_indices_by_name,
   1,  kv__heartbeat_response__number_ranges,

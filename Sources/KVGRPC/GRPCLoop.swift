@@ -118,7 +118,7 @@ final class GRPCLoop {
 
     /// Executes what is ready, and sends what there is to say.
     private func advance(_ client: Client) {
-        if client.isShakingHands || client.isDismissed { return }
+        if client.isShakingHands || client.isDismissed || clients[client.http2.number] == nil { return }
         if client.hasUnsent, !client.sendRest() { return close(client) }
         if !client.hasUnsent {
             if !client.isBroken { executor.execute(client.http2, now: clock.milliseconds) }
@@ -146,20 +146,28 @@ final class GRPCLoop {
         close(client)
     }
 
-    /// Books what the client's calls hold now. Returns false when it has overdrawn the server's budget.
+    /// Books what the client's calls hold now. Above the budget, the clients that hold most end first.
+    /// - Returns: false = that is this one.
     private func charge(_ client: Client) -> Bool {
         let change = client.heldBytes - client.chargedBytes
         if change == 0 { return true }
         client.chargedBytes += change
-        return gauges.heldBytes.add(change, ordering: .relaxed).newValue <= configuration.budgetBytes || change < 0
+        gauges.heldBytes.add(change, ordering: .relaxed)
+        while change > 0, gauges.heldBytes.load(ordering: .relaxed) > configuration.budgetBytes {
+            guard let largest = clients.values.max(by: { $0.chargedBytes < $1.chargedBytes }),
+                largest.chargedBytes > client.chargedBytes
+            else { return false }
+            refuse(largest)
+        }
+        return true
     }
 
     private func close(_ client: Client) {
+        guard clients.removeValue(forKey: client.http2.number) != nil else { return }
         client.http2.closeAll()
         gauges.heldBytes.subtract(client.chargedBytes, ordering: .relaxed)
         gauges.connectionCount.subtract(1, ordering: .relaxed)
         handler.ended(connection: client.http2.number)
-        clients[client.http2.number] = nil
     }
 
     private func endStalled() {

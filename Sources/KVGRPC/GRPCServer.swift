@@ -18,8 +18,7 @@ package final class GRPCServer: Sendable {
         /// The largest message.
         package var maxPayloadBytes: Int
         package var maxConnections = 10_000
-        /// The messages of all calls together that are incomplete, wait, or were not read by their clients. Who adds to
-        /// more is sent away.
+        /// The messages of all calls together that are incomplete, wait, or were not read by their clients.
         package var budgetBytes = 256 << 20
         /// Who owes bytes, or does not take those that it is owed, is given up when none moved for this time, at the
         /// latest after twice as long.

@@ -99,6 +99,8 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     func identified(connection: UInt64, names: [String])
     /// Another server, or an operator, has proved on this connection that it belongs to the cluster.
     func isMember(connection: UInt64) -> Bool
+    /// The server wants a token or a certificate, and this connection has shown none that counts.
+    func isStranger(connection: UInt64) -> Bool
 
     /// A connection is gone, and its number is not used again.
     func ended(connection: UInt64)
@@ -120,6 +122,7 @@ extension RequestHandler {
     package func beginPass() {}
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }
+    package func isStranger(connection: UInt64) -> Bool { false }
     package func ended(connection: UInt64) {}
 
     package func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {

@@ -89,5 +89,17 @@ extension ProcessTests {
             #expect(residentBytes(cluster.server("n1").identifier) - before < 64 << 20, "of \(count) idle connections")
             connections.removeAll()
         }
+
+        @Test func aConnectionWithoutATokenEnds() async throws {
+            let cluster = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let tokens = cluster.directory.path + "/tokens"
+            _ = try await shardkv("token", "web", "--allow", "read", "--file", tokens)
+            try cluster.start("n1", options: ["--tokens", tokens])
+            try await eventually("n1 listens") { cluster.logs.contains("listening") }
+            let stranger = try RawConnection(cluster.port("n1"))
+            stranger.send(Array("ShardKV".utf8) + [1])
+            let ping: [UInt8] = [0, 0, 0, 0, 5] + Array(repeating: 0, count: 11)
+            try await eventually("the server ends it") { stranger.send(ping, waits: false) < ping.count }
+        }
     }
 }

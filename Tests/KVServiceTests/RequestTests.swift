@@ -278,4 +278,14 @@ import Testing
         }
         return calls
     }
+
+    @Test func noVersionMakesAKeyUnwritable() throws {
+        let server = Server()
+        func set(_ time: UInt64) throws -> MutationResponse {
+            try server.call(SetRequest(key: server.key(), value: [1], version: Version(time: time, writer: 2)))
+        }
+        expect(.invalidArgument) { try set(TimeToLive.latest << 16 | 0xFFFF) }
+        let greatest = (TimeToLive.latest - 365 * 86_400_000) << 16 - 1
+        for time in greatest...greatest + 2 { #expect(try set(time).current.isNone) }
+    }
 }

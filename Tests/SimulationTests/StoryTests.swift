@@ -96,4 +96,11 @@ import Testing
         cluster.cut(Link("n1", "n2"), holds: false)
         #expect((cluster.get("key", on: "n2") == "old") == isRuleOff, "\(cluster.events.joined(separator: "\n"))")
     }
+
+    @Test func nodesThatAllEndDoNotWaitForEachOther() throws {
+        let (cluster, _) = try makeCluster([["n1", "n2"], ["n2", "n1"]], ["n1", "n2"])
+        let nodes = ["n1", "n2"].map { cluster.processes[$0]!.node }
+        for node in nodes { node.beginDraining() }
+        #expect(cluster.run(atMost: 1000) { !nodes.contains(where: \.isHandoverPending) })
+    }
 }

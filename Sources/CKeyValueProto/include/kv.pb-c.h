@@ -751,10 +751,14 @@ struct  Kv__HeartbeatResponse
    * For how long its disk has not had all that its memory has.
    */
   uint64_t unflushed_ms;
+  /*
+   * The process is about to end, and takes no shards over.
+   */
+  protobuf_c_boolean leaving;
 };
 #define KV__HEARTBEAT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_response__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0, 0, 0 }
+    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0 }
 
 
 struct  Kv__StoreRequest__Entry

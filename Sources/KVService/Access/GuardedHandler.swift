@@ -84,6 +84,10 @@ package final class GuardedHandler: RequestHandler {
 
     package func isMember(connection: UInt64) -> Bool { handler.isMember(connection: connection) }
 
+    package func isStranger(connection: UInt64) -> Bool {
+        callers[connection]?.isKnown != true && !isMember(connection: connection)
+    }
+
     package func ended(connection: UInt64) {
         callers[connection] = nil
         handler.ended(connection: connection)

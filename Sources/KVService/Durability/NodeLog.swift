@@ -178,7 +178,9 @@ final class NodeLog: Sendable {
 
     /// A replica waits for one, or the deadlines on the disk are wrong.
     var needsCheckpoint: Bool {
-        state.withLock { state in state.clockCheckpoint != nil || state.barriers.contains { $0.needsCheckpoint(state.outdated) } }
+        state.withLock { state in
+            state.clockCheckpoint != nil || state.barriers.contains { $0.needsCheckpoint(state.outdated) }
+        }
     }
 
     /// When the checkpoint under way began: until it is complete, tombstones stay that are not much older

@@ -131,11 +131,13 @@ extension Node {
     private func merge(_ record: Record, into store: ShardStore, now: UInt64) -> Bool {
         record.key.withUnsafeBytes { key in
             record.value.withUnsafeBytes { value in
+                // R13: the replicas of a full shard may hold a little more than the limit, and so may this one.
+                let isRoom = !record.isCommitted || pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
                 let hash = pool.hash(key)
                 let stripe = store.stripe(hash)
                 stripe.lock()
                 defer { stripe.unlock() }
-                return merge(record, key, value, hash, stripe, ignoresLimit: false, log?.appender, now: now)
+                return merge(record, key, value, hash, stripe, ignoresLimit: isRoom, log?.appender, now: now)
             }
         }
     }
@@ -174,7 +176,13 @@ extension Node {
         case .superseded: return true
         // Again: an earlier attempt may not have got to the disk.
         case .stored, .unchanged:
-            appender?.append(key: key, value: value, version: record.version, expiresAt: onDisk(expiresAt), kind: record.kind)
+            appender?.append(
+                key: key,
+                value: value,
+                version: record.version,
+                expiresAt: onDisk(expiresAt),
+                kind: record.kind
+            )
             return true
         }
     }

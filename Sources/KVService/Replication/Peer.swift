@@ -20,6 +20,7 @@ struct Peer: Sendable {
     /// Its last change of views that this node has taken in.
     var knownChange: UInt64 = 0
     var hasRoom = true
+    var isLeaving = false
     /// Until when its disk has everything; nil = it has not said it.
     var flushedAt: UInt64?
     /// Its disk has not had everything for long: no write can be durable there.

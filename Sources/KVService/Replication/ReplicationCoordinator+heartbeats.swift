@@ -59,6 +59,7 @@ extension ReplicationCoordinator {
                 take(RegistryEntry(key: entry.key, value: entry.value, revision: entry.revision))
             }
             peers[index].knownChange = response.change
+            peers[index].isLeaving = response.isLeaving
             if response.isGranted {
                 // R7: it counts from the moment of the question.
                 let start = ablations.contains(.sentAt) ? now : sentAt
@@ -132,6 +133,7 @@ extension ReplicationCoordinator {
             wallMilliseconds: wall,
             hasRoom: true
         )
+        response.isLeaving = isLeaving
         defer { actions.append(.answerHeartbeat(response)) }
         // Names of strangers are not kept.
         guard incarnation > 0, peerIndex[request.node] != nil else { return }

@@ -33,7 +33,8 @@ extension ReplicationCoordinator {
             return no("there is no shard \(request.shard): the cluster has \(replicas.count)")
         }
         let replica = replicas[request.shard - 1]
-        guard let view = replica.view, view.member(request.node) != nil || awaited(replica).contains(request.node) else {
+        guard let view = replica.view, view.member(request.node) != nil || awaited(replica).contains(request.node)
+        else {
             return no("shard \(request.shard) does not wait for \(request.node); nothing to do")
         }
         if isInContact(request.node) || request.node == node {

@@ -182,7 +182,7 @@ struct ReplicationCoordinator: Sendable {
         replicas.contains { replica in
             guard replica.joined > 0, let view = replica.view, view.member(node) != nil else { return false }
             let successors = view.replicas.map(\.node) + (map?.members(of: replica.shard) ?? [])
-            return successors.contains { $0 != node && isInContact($0) }
+            return successors.contains { $0 != node && isInContact($0) && !peers[peerIndex[$0]!].isLeaving }
         }
     }
 }

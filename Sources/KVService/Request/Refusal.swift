@@ -37,7 +37,7 @@ enum Refusal {
             RPCError(.invalidArgument, "a value of \(bytes) bytes; this server takes \(node.limits.maxValueBytes)")
         case .negativeTimeToLive(let milliseconds):
             RPCError(.invalidArgument, "a negative time to live: \(milliseconds) ms")
-        case .lateVersion: RPCError(.invalidArgument, "a version after the year 2200: set the client's clock")
+        case .lateVersion: RPCError(.invalidArgument, "a version near or after the year 2200: set the client's clock")
         case .notHosted(let shard):
             RPCError(
                 .notFound,

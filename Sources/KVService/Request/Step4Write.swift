@@ -38,6 +38,10 @@ extension NodeHandler {
             return refusal
         }
         let isAlone = node.table.readsUntil(shard) == ShardTable.alone
+        if mutation.pointee.version.milliseconds >= Self.lastYear, !followsRecord(mutation, at: target) {
+            target.pointee.stripe.unlock()
+            return .lateVersion
+        }
         guard isPlain(mutation, at: target) else {
             return answerAsJudged(mutation, at: target, isAlone: isAlone, request, now: now, output: output)
         }
@@ -67,6 +71,15 @@ extension NodeHandler {
             answer(stored, mutation, request, now: now, output: output)
         }
         return nil
+    }
+
+    /// Versions of the last year that is allowed are given out one by one, so that each key can be written again.
+    private static var lastYear: UInt64 { TimeToLive.latest - 365 * 86_400_000 }
+
+    @inline(never)
+    private func followsRecord(_ mutation: UnsafePointer<MutationView>, at target: UnsafePointer<Target>) -> Bool {
+        let current = target.pointee.stripe.find(mutation.pointee.key, hash: target.pointee.hash)
+        return mutation.pointee.version.time - 1 <= current?.version.time ?? 0
     }
 
     /// Merging tells all that has to be known of what is in place: the usual write.

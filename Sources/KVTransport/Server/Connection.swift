@@ -23,11 +23,15 @@ struct Connection: ~Copyable {
         case greeted
         /// It has asked for something.
         case served
+        /// It has asked for the status, and stays until another one needs its place.
+        case guest
     }
 
     let socket: Int32
     /// Nil = its bytes are on the socket as they are.
     var tls: TLSLayer?
+    /// When it must have shown a token, where the server wants one, by the monotonic clock; 0 = that is over.
+    var proofDeadline: UInt64 = 0
     var protocolState: ServerConnection
     var phase = Phase.open
     /// What arrived and is not handled yet: an incomplete frame, or whole ones that wait for `output` to drain.

@@ -20,5 +20,5 @@ package enum OpenFileLimit {
     }
 
     /// How many connections the limit leaves room for, besides files and the connections to other servers.
-    static var maxConnections: Int { max(current - 256, current / 2) }
+    package static var maxConnections: Int { max(current - 256, current / 2) }
 }

@@ -26,7 +26,7 @@ package struct ServerConfiguration: Sendable {
     /// How many of them other nodes and operators alone may have; nil = a quarter, 64 at the most.
     package var reservedConnections: Int?
 
-    /// How long a new client may take to send the preface.
+    /// How long a new client may take to send the preface, and its token.
     package var prefaceTimeoutMilliseconds: UInt64 = 10_000
     /// How long one of the reserved connections is left to a client that does not show that it may have it.
     package var trialMilliseconds: UInt64 = 1_000

@@ -58,6 +58,7 @@ extension ServerLoop {
             deadline: clock.monotonic + patience
         )
         connection.pointee.trial = trial
+        connection.pointee.proofDeadline = clock.monotonic + configuration.prefaceTimeoutMilliseconds
         if isSecure { connection.pointee.tls = acceptor!.secureListener?.makeTLS() }
         loop.handOver(connection)
     }
@@ -67,7 +68,7 @@ extension ServerLoop {
         switch connection.pointee.trial {
         // What it asks for is not known yet, or it was told to go.
         case _ where connection.pointee.awaitsTurn || connection.pointee.phase != .open: break
-        case .none, .served: break
+        case .none, .served, .guest: break
         case .begun: connection.pointee.trial = .greeted
         case .greeted: connection.pointee.trial = .served
         }
@@ -87,8 +88,7 @@ extension ServerLoop {
     }
 
     /// It may stay.
-    mutating func endTrial(_ connection: Connection.Pointer) {
-        if connection.pointee.trial == .none { return }
+    private mutating func endTrial(_ connection: Connection.Pointer) {
         connection.pointee.trial = .none
         connection.pointee.deadline = 0
         trials.removeAll { $0 == connection }

@@ -33,7 +33,10 @@ extension ServerLoop {
         )
         connection.pointee.input.consume(begun.consumed)
         connection.pointee.isOfNode = handler.isMember(connection: connection.pointee.protocolState.number)
-        if begun.method == .getStatus { endTrial(connection) }
+        if begun.method == .getStatus, connection.pointee.trial != .none {
+            connection.pointee.trial = .guest
+            connection.pointee.deadline = 0
+        }
         guard let rest = begun.rest else { return true }
         connection.pointee.longAnswer = rest
         connection.pointee.partialAnswer = OutputBuffer(capacity: Self.partialBytes)

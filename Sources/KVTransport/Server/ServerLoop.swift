@@ -137,7 +137,7 @@ struct ServerLoop: ~Copyable {
                 let pause = max(eventCount > 0 ? 1 : 0, handler.maintain(now: clock.now))
                 nextMaintenance = clock.monotonic + UInt64(pause)
             }
-            if clock.monotonic >= nextDeadlineCheck { checkDeadlines() }
+            if clock.monotonic >= nextDeadlineCheck { checkDeadlines(handler) }
         }
     }
 
@@ -196,10 +196,18 @@ struct ServerLoop: ~Copyable {
         while let connection = connections.last { close(connection) }
     }
 
-    private mutating func checkDeadlines() {
+    private mutating func checkDeadlines(_ handler: some RequestHandler) {
         acceptor?.resumeIfDue(at: clock.monotonic, on: mailbox.epoll)
         nextDeadlineCheck = acceptor?.resumesAt ?? .max
         for connection in connections.reversed() {
+            if connection.pointee.proofDeadline > clock.monotonic {
+                planDeadlineCheck(at: connection.pointee.proofDeadline)
+            } else if connection.pointee.proofDeadline > 0 {
+                connection.pointee.proofDeadline = 0
+                if handler.isStranger(connection: connection.pointee.protocolState.number) {
+                    connection.pointee.deadline = clock.monotonic
+                }
+            }
             let deadline = connection.pointee.deadline
             if deadline == 0 { continue }
             if deadline <= clock.monotonic { close(connection) } else { expect(connection, by: deadline) }
@@ -209,7 +217,11 @@ struct ServerLoop: ~Copyable {
     /// Closes `connection` at `deadline` of the monotonic clock unless it is told otherwise before; 0 = never.
     mutating func expect(_ connection: Connection.Pointer, by deadline: UInt64) {
         connection.pointee.deadline = deadline
-        if deadline == 0 || deadline >= nextDeadlineCheck { return }
+        if deadline != 0 { planDeadlineCheck(at: deadline) }
+    }
+
+    private mutating func planDeadlineCheck(at deadline: UInt64) {
+        if deadline >= nextDeadlineCheck { return }
         nextDeadlineCheck = max(deadline, clock.monotonic + Self.deadlineCheckMilliseconds)
     }
 

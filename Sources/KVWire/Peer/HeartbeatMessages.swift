@@ -81,6 +81,8 @@ package struct HeartbeatResponse: ConvertedMessage, Hashable {
     package var hasRoom: Bool
     /// For how long its disk has not had all that its memory has; 0 where there is no disk.
     package var unflushedMilliseconds: UInt64
+    /// The process is about to end, and takes no shards over.
+    package var isLeaving = false
 
     package init(
         process: UInt64,
@@ -118,6 +120,7 @@ package struct HeartbeatResponse: ConvertedMessage, Hashable {
             hasRoom: message.has_room != 0,
             unflushedMilliseconds: message.unflushed_ms
         )
+        isLeaving = message.leaving != 0
     }
 
     func message(in builder: MessageBuilder) -> UnsafeMutablePointer<Kv__HeartbeatResponse> {
@@ -135,6 +138,7 @@ package struct HeartbeatResponse: ConvertedMessage, Hashable {
         message.pointee.change = change
         message.pointee.wall_ms = wallMilliseconds
         message.pointee.has_room = hasRoom ? 1 : 0
+        message.pointee.leaving = isLeaving ? 1 : 0
         message.pointee.unflushed_ms = unflushedMilliseconds
         return message
     }

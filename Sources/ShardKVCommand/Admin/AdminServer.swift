@@ -17,6 +17,10 @@ final class AdminServer: Sendable {
     /// A request and its answer take no longer, or the connection is closed.
     private static let connectionTime = TimeAmount.seconds(10)
 
+    /// Beyond them the oldest ends, so that this port cannot take the files of the node.
+    private static let maxConnections = 64
+
+    private let channels = Mutex<[any Channel]>([])
     private let server = Mutex<NodeServer?>(nil)
 
     /// Binds the address and answers from then on.
@@ -26,6 +30,7 @@ final class AdminServer: Sendable {
             let channel = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
                 .childChannelInitializer { channel in
+                    admin.admit(channel)
                     let timer = channel.eventLoop.scheduleTask(in: connectionTime) { channel.close(promise: nil) }
                     channel.closeFuture.whenComplete { _ in timer.cancel() }
                     return channel.eventLoop.makeCompletedFuture {
@@ -41,6 +46,14 @@ final class AdminServer: Sendable {
             let reason = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
             throw CommandFailure("can't listen at --admin-listen \(address.host):\(address.port): \(reason)")
         }
+    }
+
+    private func admit(_ channel: any Channel) {
+        let oldest = channels.withLock { channels in
+            channels.append(channel)
+            return channels.count > Self.maxConnections ? channels.removeFirst() : nil
+        }
+        oldest?.close(promise: nil)
     }
 
     /// From now on the answers tell of this node.

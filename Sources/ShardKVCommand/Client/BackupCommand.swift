@@ -33,7 +33,9 @@ struct BackupCommand: AsyncParsableCommand {
         let count = try await options.withClient { client throws(CommandFailure) in
             let reader = try await ShardReader(client, options)
             let backup = try BackupWriter(directory, cluster: try await clusterName(reader))
-            for shard in reader.map.shards where !reader.map.members(of: shard).isEmpty { try await copy(shard, reader, backup) }
+            for shard in reader.map.shards where !reader.map.members(of: shard).isEmpty {
+                try await copy(shard, reader, backup)
+            }
             try backup.finish()
             return backup.count
         }
@@ -74,7 +76,10 @@ private final class BackupWriter {
         do {
             disk = try FileDisk(path: directory, creates: true)
             guard try disk.names().isEmpty else { throw CommandFailure("it is not empty") }
-            let recovery = try Recovery(disk: disk, identity: LogIdentity(cluster: cluster, node: LogIdentity.backupNode))
+            let recovery = try Recovery(
+                disk: disk,
+                identity: LogIdentity(cluster: cluster, node: LogIdentity.backupNode)
+            )
             while recovery.loadNext({ _ in }) {}
             log = try recovery.start(now: 0)
             appender = log.makeAppender()

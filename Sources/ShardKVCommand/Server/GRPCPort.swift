@@ -38,6 +38,8 @@ struct GRPCPort: Sendable {
             maxPayloadBytes: node.limits.maxPayloadBytes
         )
         configuration.threadCount = server.threadCount
+        configuration.maxConnections = min(configuration.maxConnections, server.maxConnections)
+        configuration.budgetBytes = server.maxConnectionBytes
         let rules = server.security.rules?.rules
         self.server = GRPCServer(configuration: configuration, router: ClusterRouter(client), logger: logger) {
             answers in

@@ -28,9 +28,9 @@ final class NodeServer: Service {
         var limits: Limits
         /// 0 = no limit.
         var maxRecordBytes: Int
+        /// These two are for each port.
         var maxConnectionBytes: Int
-        /// Nil = what the limit on open files leaves room for.
-        var maxConnections: Int?
+        var maxConnections: Int
         var leastBytesPerSecond: Int
         var drainTimeout: Duration
         var copyOptions: Node.CopyOptions
@@ -229,7 +229,6 @@ final class NodeServer: Service {
         _ membership: Membership,
         _ logger: Logger
     ) throws(RegistryError) {
-        OpenFileLimit.raise()
         do throws(ServerError) {
             let bound = try server.start()
             logger.info(

@@ -145,6 +145,7 @@ struct ServerCommand: AsyncParsableCommand {
     func run() async throws {
         var logger = Logger(label: node) { StreamLogHandler.standardError(label: $0) }
         logger.logLevel = logLevel
+        OpenFileLimit.raise()
         var admin: AdminServer?
         if let adminListen { admin = try await AdminServer.start(at: adminListen, logger: logger) }
         let server = try await NodeServer.start(
@@ -159,8 +160,8 @@ struct ServerCommand: AsyncParsableCommand {
                 maxWait: maxWait,
                 limits: limits,
                 maxRecordBytes: maxMemory.bytes == 0 ? 0 : maxMemory.bytes - connectionBytes,
-                maxConnectionBytes: connectionBytes,
-                maxConnections: maxConnections,
+                maxConnectionBytes: connectionBytes / portCount,
+                maxConnections: maxConnections ?? OpenFileLimit.maxConnections / portCount,
                 leastBytesPerSecond: minClientRate.bytes,
                 drainTimeout: drainTimeout,
                 copyOptions: copyOptions,
@@ -189,10 +190,13 @@ enum Durability: String, ExpressibleByArgument, CaseIterable {
 extension ServerCommand {
     private var limits: Limits { Limits(maxKeyBytes: maxKeyBytes.bytes, maxValueBytes: maxValueBytes.bytes) }
 
+    /// The gRPC port gets half of the open files, and half of the memory for connections.
+    private var portCount: Int { grpcListen == nil ? 1 : 2 }
+
     private var connectionBytes: Int {
         if let maxConnectionMemory { return maxConnectionMemory.bytes }
         if maxMemory.bytes == 0 { return ServerConfiguration.defaultMemoryBudgetBytes }
-        return min(max(maxMemory.bytes / 8, limits.maxPayloadBytes), maxMemory.bytes / 2)
+        return min(max(maxMemory.bytes / 8, portCount * limits.maxPayloadBytes), maxMemory.bytes / 2)
     }
 
     private var copyOptions: Node.CopyOptions {

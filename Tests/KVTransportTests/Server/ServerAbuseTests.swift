@@ -268,9 +268,15 @@ struct ServerAbuseTests {
             try client.send(request)
             #expect(try client.receive()?.header.requestID == 7)
         }
-        // Now all are taken by those that may have them.
+        // Everybody can ask for the status, so a node takes that place.
+        let node = try server.client()
+        try node.send(introduce)
+        #expect(try node.receive()?.header.requestID == 7)
+        // The loop has judged the first request when it answers the second.
+        try node.get("a", requestID: 8)
+        #expect(try node.receive()?.header.requestID == 8)
         #expect(try TestClient(server.address).receive()?.header.type == FrameType.goAway.rawValue)
-        for client in entitled + clients {
+        for client in [entitled[1], node] + clients {
             try client.get("still here", requestID: 8)
             #expect(try client.receive()?.header.requestID == 8)
         }

@@ -256,11 +256,12 @@ class HeartbeatRequest(_message.Message):
     def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ["change", "granted", "has_room", "incarnation", "process", "unflushed_ms", "views", "wall_ms"]
+    __slots__ = ["change", "granted", "has_room", "incarnation", "leaving", "process", "unflushed_ms", "views", "wall_ms"]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
     GRANTED_FIELD_NUMBER: _ClassVar[int]
     HAS_ROOM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    LEAVING_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
     UNFLUSHED_MS_FIELD_NUMBER: _ClassVar[int]
     VIEWS_FIELD_NUMBER: _ClassVar[int]
@@ -269,11 +270,12 @@ class HeartbeatResponse(_message.Message):
     granted: bool
     has_room: bool
     incarnation: int
+    leaving: bool
     process: int
     unflushed_ms: int
     views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
     wall_ms: int
-    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., unflushed_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., unflushed_ms: _Optional[int] = ..., leaving: bool = ...) -> None: ...
 
 class Hello(_message.Message):
     __slots__ = ["challenge", "cluster", "map_epoch", "max_key_bytes", "max_payload_bytes", "max_value_bytes", "node", "process", "protocol_version", "registry", "registry_revision", "server_time_ms", "server_version"]
