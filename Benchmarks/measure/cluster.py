@@ -13,6 +13,7 @@ from machines import Machines
 from processes import Process, cores_for, flags, free_port
 from programs import ROOT, MeasureError, call, shardkv
 from servers import Server
+from wire import GET_VIEW, Connection, decode, encode
 
 Owners = dict[str, list[str]]
 """Of each shard, numbered from 1, the nodes that hold it."""
@@ -21,6 +22,10 @@ Command = Sequence[object]
 
 def all_on(*nodes: str, shards: int = 8) -> Owners:
     return {str(shard): list(nodes) for shard in range(1, shards + 1)}
+
+
+def in_a_ring(nodes: int, shards: int, replicas: int) -> Owners:
+    return {str(shard + 1): [f"n{(shard + place) % nodes + 1}" for place in range(replicas)] for shard in range(shards)}
 
 
 def stored_owners(name: str) -> Owners:
@@ -101,6 +106,12 @@ class Cluster:
 
     def command(self, *words: object) -> str:
         return call(shardkv(), *words, "--shardmap", self.map)
+
+    def view(self, shard: str) -> tuple[int, str]:
+        """The number of a shard's view, and its primary."""
+        with Connection(self.ports[self.owners[shard][0]], GET_VIEW) as connection:
+            view = decode(connection.call([encode({1: int(shard)})])[0])
+        return view[2], decode(view[3])[1].decode()
 
     def keys(self) -> tuple[set[str], set[str]]:
         """Those that all owners of their shard have, and those of which they do not have the same."""

@@ -77,10 +77,10 @@ class Process:
         return int(Path(f"/proc/{self.id}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
-def prefer(process: int) -> None:
+def prefer(process: int, nice: int = -19) -> None:
     """The kernel shares the CPU between sessions first; only root may ask for more than the others."""
     with contextlib.suppress(OSError):
-        Path(f"/proc/{process}/autogroup").write_text("-19")
+        Path(f"/proc/{process}/autogroup").write_text(str(nice))
 
 
 def cores_for(threads: int) -> tuple[Sequence[int], Sequence[int]]:

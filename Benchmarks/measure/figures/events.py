@@ -11,7 +11,7 @@ import statistics
 import time
 from argparse import Namespace
 
-from cluster import Cluster
+from cluster import Cluster, in_a_ring
 from processes import Process, free_port
 from programs import MeasureError, shardkv
 from report import Report
@@ -60,7 +60,7 @@ EVENTS = {"all five restarted": restart, "one replaced": replace, "one added": a
 
 
 def events(report: Report, options: Namespace) -> None:
-    owners = {str(shard + 1): [f"n{(shard + place) % NODES + 1}" for place in (0, 1)] for shard in range(20)}
+    owners = in_a_ring(NODES, shards=20, replicas=2)
     load = {"get_qps": 2000, "set_qps": 500, "ttl": "none"}
     p99s: dict[str, list[float]] = {}
     for _ in range(options.runs):
