@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/tcp.h>
+#include <openssl/ssl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -47,12 +48,27 @@ int connect_to(const char *host, uint16_t port) {
     return descriptor;
 }
 
-Connection connection_open(const Options *options) {
-    Connection connection = { .socket = connect_to(options->host, options->port) };
-    if (connection.socket < 0) {
-        fprintf(stderr, "load-generator: connecting to %s:%d: %s\n", options->host, options->port, strerror(errno));
+static SSL *shake_hands(int socket) {
+    static SSL_CTX *context;
+    if (context == NULL) context = SSL_CTX_new(TLS_client_method());
+    SSL *tls = SSL_new(context);
+    if (tls == NULL || SSL_set_fd(tls, socket) != 1 || SSL_connect(tls) != 1) {
+        fputs("load-generator: the TLS handshake failed\n", stderr);
         exit(2);
     }
+    SSL_set_mode(tls, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+    // One system call for a record, not one for its header and one for the rest.
+    SSL_set_read_ahead(tls, 1);
+    return tls;
+}
+
+Connection connection_open(const Options *options, uint16_t port) {
+    Connection connection = { .socket = connect_to(options->host, port) };
+    if (connection.socket < 0) {
+        fprintf(stderr, "load-generator: connecting to %s:%d: %s\n", options->host, port, strerror(errno));
+        exit(2);
+    }
+    if (options->uses_tls) connection.tls = shake_hands(connection.socket);
     fcntl(connection.socket, F_SETFL, O_NONBLOCK);
     // In the open loop, what the server is behind by waits in the ring: a second's worth, within reason.
     uint32_t needed = options->depth;
@@ -73,13 +89,28 @@ Connection connection_open(const Options *options) {
 bool connection_flush(Connection *connection) {
     Buffer *output = &connection->output;
     while (output->start < output->end) {
-        ssize_t sent = send(
-            connection->socket, output->bytes + output->start, output->end - output->start, MSG_NOSIGNAL
-        );
+        const uint8_t *bytes = output->bytes + output->start;
+        size_t count = output->end - output->start;
+        SSL *tls = connection->tls;
+        ssize_t sent = tls ? SSL_write(tls, bytes, (int)count) : send(connection->socket, bytes, count, MSG_NOSIGNAL);
+        if (tls && sent <= 0) return SSL_get_error(tls, (int)sent) == SSL_ERROR_WANT_WRITE;
         if (sent < 0) return errno == EAGAIN || errno == EINTR;
         output->start += (size_t)sent;
     }
     return true;
+}
+
+ptrdiff_t connection_receive(Connection *connection, uint8_t *bytes, size_t room) {
+    if (connection->tls != NULL) {
+        int count = SSL_read(connection->tls, bytes, (int)room);
+        return count > 0 ? count : SSL_get_error(connection->tls, count) == SSL_ERROR_WANT_READ ? 0 : -1;
+    }
+    ssize_t count = recv(connection->socket, bytes, room, 0);
+    return count > 0 ? count : count < 0 && (errno == EAGAIN || errno == EINTR) ? 0 : -1;
+}
+
+bool connection_has_buffered(const Connection *connection) {
+    return connection->tls != NULL && SSL_has_pending(connection->tls);
 }
 
 /// One Get over a connection of its own; true if the answer is no error.

@@ -6,7 +6,6 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "clock.h"
@@ -163,7 +162,11 @@ static void take_reply(Load *load, Connection *connection, const Reply *reply, u
     load->waiting--;
     if (load->phase != PHASE_MEASURE) return;
     load->result->operations++;
-    histogram_record(&load->result->latencies, now > request->started ? now - request->started : 0);
+    uint64_t latency = now > request->started ? now - request->started : 0;
+    histogram_record(&load->result->latencies, latency);
+    if (load->options->get_percent < 100 && request->operation == OPERATION_GET) {
+        histogram_record(&load->result->get_latencies, latency);
+    }
 }
 
 static void receive(Load *load, Connection *connection) {
@@ -172,9 +175,9 @@ static void receive(Load *load, Connection *connection) {
     size_t kept = partial->end;
     if (kept > 0) memcpy(load->input, partial->bytes, kept);
     partial->end = 0;
-    ssize_t received = recv(connection->socket, load->input + kept, INPUT_BYTES, 0);
-    if (received == 0 || (received < 0 && errno != EAGAIN && errno != EINTR)) fail("the server closed a connection");
-    size_t end = kept + (received > 0 ? (size_t)received : 0), start = 0;
+    ptrdiff_t received = connection_receive(connection, load->input + kept, INPUT_BYTES);
+    if (received < 0) fail("the server closed a connection");
+    size_t end = kept + (size_t)received, start = 0;
     uint64_t now = nanoseconds();
     while (start < end) {
         Reply reply;
@@ -192,6 +195,7 @@ static void receive(Load *load, Connection *connection) {
     if (connection->waiting == 0 && load->options->rate == 0 && load->to_send > 0) {
         issue_round(load, connection, now);
     }
+    if (received > 0 && connection_has_buffered(connection)) receive(load, connection);
 }
 
 static void measure_cpu(Load *load) {
@@ -242,7 +246,8 @@ static void open_connections(Load *load) {
     if (load->connections == NULL) fail("out of memory");
     for (uint32_t index = 0; index < options->connections; index++) {
         Connection *connection = &load->connections[index];
-        *connection = connection_open(options);
+        uint16_t port = options->port_count > 0 ? options->ports[index % options->port_count] : options->port;
+        *connection = connection_open(options, port);
         struct epoll_event event = { .events = EPOLLIN, .data.ptr = connection };
         if (epoll_ctl(load->epoll, EPOLL_CTL_ADD, connection->socket, &event) < 0) fail("epoll_ctl failed");
         flush(load, connection);

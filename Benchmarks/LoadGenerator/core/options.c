@@ -17,6 +17,8 @@ static const char usage[] =
     "\n"
     "options (defaults in brackets)\n"
     "  --host ADDRESS [127.0.0.1]       --pid PID: count this process' CPU time\n"
+    "  --ports N,N,…: spread the connections over these ports (not for wait)\n"
+    "  --tls: speak TLS, and accept any certificate (not for wait)\n"
     "  --get-percent N [100]            the other requests are Sets\n"
     "  --keys N [100000]                --distribution uniform|zipf|sequential [uniform]\n"
     "  --first N [0]                    --stride N [1]: of sequential keys\n"
@@ -63,13 +65,15 @@ enum {
     OPTION_PROTOCOL = 256, OPTION_HOST, OPTION_PORT, OPTION_PID, OPTION_GET_PERCENT, OPTION_KEYS, OPTION_FIRST,
     OPTION_STRIDE, OPTION_DISTRIBUTION, OPTION_VALUE_BYTES, OPTION_SIZE_SALT, OPTION_CONNECTIONS, OPTION_DEPTH,
     OPTION_RATE, OPTION_SECONDS, OPTION_WARMUP, OPTION_REQUESTS, OPTION_TTL, OPTION_TTL_SPREAD, OPTION_VIEW, OPTION_SEED,
-    OPTION_TIME_LIMIT, OPTION_HELP,
+    OPTION_TIME_LIMIT, OPTION_PORTS, OPTION_TLS, OPTION_HELP,
 };
 
 static const struct option long_options[] = {
     { "protocol", required_argument, NULL, OPTION_PROTOCOL },
     { "host", required_argument, NULL, OPTION_HOST },
     { "port", required_argument, NULL, OPTION_PORT },
+    { "ports", required_argument, NULL, OPTION_PORTS },
+    { "tls", no_argument, NULL, OPTION_TLS },
     { "pid", required_argument, NULL, OPTION_PID },
     { "get-percent", required_argument, NULL, OPTION_GET_PERCENT },
     { "keys", required_argument, NULL, OPTION_KEYS },
@@ -103,6 +107,13 @@ static void apply(Options *options, int option, char *value, uint64_t *salt) {
         break;
     case OPTION_HOST: options->host = value; break;
     case OPTION_PORT: options->port = (uint16_t)whole(value, 1, 65535); break;
+    case OPTION_PORTS:
+        for (char *port; (port = strsep(&value, ",")) != NULL;) {
+            if (options->port_count == MAX_PORTS) fail("too many ports", port);
+            options->ports[options->port_count++] = (uint16_t)whole(port, 1, 65535);
+        }
+        break;
+    case OPTION_TLS: options->uses_tls = true; break;
     case OPTION_PID: options->pid = (int)whole(value, 1, 1 << 30); break;
     case OPTION_GET_PERCENT: options->get_percent = (int)whole(value, 0, 100); break;
     case OPTION_KEYS: options->keys = whole(value, 1, many); break;

@@ -19,6 +19,9 @@ void result_print(const Options *options, const Result *result) {
         printf(",\"%s\":%.1f", percentile_names[index],
                (double)histogram_percentile(&result->latencies, percentiles[index]) / 1e3);
     }
+    if (options->get_percent > 0 && options->get_percent < 100) {
+        printf(",\"get_p99_us\":%.1f", (double)histogram_percentile(&result->get_latencies, 0.99) / 1e3);
+    }
     printf(",\"max_us\":%.1f,\"errors\":%llu", (double)result->latencies.max / 1e3, (unsigned long long)result->errors);
     if (result->superseded > 0) printf(",\"superseded\":%llu", (unsigned long long)result->superseded);
     if (result->errors > 0) {

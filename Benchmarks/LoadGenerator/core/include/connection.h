@@ -26,6 +26,8 @@ typedef struct {
 
 typedef struct {
     int socket;
+    /// NULL = plain.
+    struct ssl_st *tls;
     /// A request's place in `ring` is its number modulo the ring's size, a power of two.
     Waiting *ring;
     uint32_t ring_mask;
@@ -38,7 +40,13 @@ typedef struct {
 } Connection;
 
 /// Connects and queues the protocol's preface. Ends the process with status 2 on failure.
-Connection connection_open(const Options *options);
+Connection connection_open(const Options *options, uint16_t port);
+
+/// Takes what has arrived; returns its length, or -1 if the connection has ended.
+ptrdiff_t connection_receive(Connection *connection, uint8_t *bytes, size_t room);
+
+/// TLS has read more from the socket than it has returned: epoll does not report that.
+bool connection_has_buffered(const Connection *connection);
 
 /// Sends what the socket takes; false on an error.
 bool connection_flush(Connection *connection);

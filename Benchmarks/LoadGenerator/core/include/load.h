@@ -10,6 +10,8 @@ typedef struct {
     double seconds;
     /// From sending (closed loop) or being due (open loop) to the reply's arrival, in nanoseconds.
     Histogram latencies;
+    /// Only in a mix of Gets and Sets.
+    Histogram get_latencies;
     /// Wrong or failed replies, of the warm-up too, and what the first of them was.
     uint64_t errors;
     char first_error[160];

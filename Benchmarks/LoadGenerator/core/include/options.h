@@ -7,6 +7,8 @@
 #include "keys.h"
 #include "protocol.h"
 
+enum { MAX_PORTS = 8 };
+
 typedef enum { COMMAND_RUN, COMMAND_LOAD, COMMAND_DELETE, COMMAND_WAIT } Command;
 
 typedef struct {
@@ -14,6 +16,9 @@ typedef struct {
     const Protocol *protocol;
     const char *host;
     uint16_t port;
+    /// If there are any, connections go to these in turn instead.
+    uint16_t ports[MAX_PORTS], port_count;
+    bool uses_tls;
     /// The server's process, whose CPU time is counted; 0 = not counted.
     int pid;
     /// Gets per hundred requests; the others are Sets.
