@@ -57,6 +57,11 @@ class GeneratorTests(unittest.TestCase):
             odd = {"distribution": "sequential", "first": 1, "stride": 2}
             self.expect(server, 0, '"ops":50,', **odd, value_bytes=65536, requests=50)
 
+    def test_a_mix_reads_the_keys_that_it_writes(self) -> None:
+        with one_node() as server:
+            self.expect(server, 1, "not found", keys=10, get_percent=50, requests=1000)
+            self.expect(server, 0, '"get_p99_us":', keys=10, get_percent=50, requests=1000)
+
 
 class FigureTests(unittest.TestCase):
     def test_pairs_are_compared(self) -> None:

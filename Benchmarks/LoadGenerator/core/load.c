@@ -263,7 +263,9 @@ void load_run(const Options *options, Result *result) {
     for (uint32_t place = 0; place < options->value_sizes.max; place++) pattern[place] = (uint8_t)random_next(&random);
     memset(result, 0, sizeof *result);
     Load load = {
-        .options = options, .protocol = options->protocol, .result = result, .input = input, .random = random,
+        .options = options, .protocol = options->protocol, .result = result, .input = input,
+        // Not the keys' sequence: the key would decide the operation, and no Get would read what a Set wrote.
+        .random = mix(~random),
         .context = { .pattern = pattern, .ttl_milliseconds = options->ttl_milliseconds,
                      .ttl_spread_milliseconds = options->ttl_spread_milliseconds, .view = options->view,
                      .writer = mix(nanoseconds() ^ (uint64_t)getpid()) | 1, .now = milliseconds_since_1970() },
