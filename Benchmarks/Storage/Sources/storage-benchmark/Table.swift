@@ -51,7 +51,7 @@ struct Table {
         let outcome = stripe.merge(
             key: key,
             hash: hash,
-            routingHash: RoutingHash.fnv1(key),
+            fingerprint: RoutingHash.fingerprint(key),
             value: value,
             version: Version(time: time, writer: 1),
             expiresAt: expiresAt,
