@@ -81,12 +81,11 @@ def hang(report: Report, options: Namespace) -> None:
                 stress.mark("n2 hangs")
                 cluster.nodes["n2"].process.send(signal.SIGSTOP)
             cluster.nodes["n2"].process.send(signal.SIGCONT)
-            began, different = time.monotonic(), cluster.keys()[1]
-            first = len(different)
-            while different and time.monotonic() < began + 60:
-                different = cluster.keys()[1]
-            seconds = time.monotonic() - began
-        found = f"{first:,} keys differ when n2 goes on, {len(different)} after {seconds:.1f} s"
+            began = time.monotonic()
+            # The others have dropped n2, so it copies its shards again.
+            cluster.wait_ready()
+            seconds, different = time.monotonic() - began, cluster.keys()[1]
+        found = f"n2 serves {seconds:.1f} s after it goes on, {len(different)} keys differ on replicas"
         write(report, "a replica hangs", scale, load, stress, found)
 
 
