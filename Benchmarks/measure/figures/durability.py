@@ -1,4 +1,4 @@
-"""What records on disk cost: a Set, writes that wait for the disk, and a restart.
+"""What records on disk cost: a Set, writes that wait for the disk, a restart, and a checkpoint.
 
 Values of 32 B, keys of 16 B, one thread, one replica. `logged`: on disk within a second; `durable`: answered after the
 flush. A ratio is that of two runs side by side: the median of all rounds, and the least and the greatest. CPU is that
@@ -7,6 +7,7 @@ of all threads.
 
 from __future__ import annotations
 
+import re
 import tempfile
 from argparse import Namespace
 from collections.abc import Iterator
@@ -16,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster import Cluster, all_on, one_node
+from programs import MeasureError
 from report import Report
 from samples import in_turns, middle, ratios, spread
 from servers import Server, serving
@@ -23,9 +25,9 @@ from servers import Server, serving
 OPTIONS = {
     "rounds": (int, 5, 3, "runs of each"),
     "seconds": (float, 3.0, 1.0, "of a run: the log is flushed twice a second"),
-    "keys": (int, 10_000_000, 200_000, "that a restart reads"),
+    "keys": (int, 10_000_000, 200_000, "of a restart and of a checkpoint"),
 }
-CPU_TARGET, DURABLE_TARGET, RESTART_TARGET = 1.35, 0.90, 5
+CPU_TARGET, DURABLE_TARGET, RESTART_TARGET, WRITTEN_TARGET = 1.35, 0.90, 5, 2.5
 
 
 @contextmanager
@@ -65,6 +67,9 @@ def sets(report: Report, options: Namespace) -> None:
                     "logged, µs": f"{middle(runs['logged'], 'server_cpu_us'):.2f}",
                     "logged / memory": spread(own) + (f", target {CPU_TARGET}" if depth == 16 else ""),
                     "Valkey everysec / none": spread(peers),
+                    "logged / Valkey everysec": spread(
+                        ratios(runs["logged"], runs["valkey everysec"], "server_cpu_us")
+                    ),
                 }
             )
 
@@ -108,4 +113,37 @@ def restart(report: Report, options: Namespace) -> None:
         )
 
 
-PARTS = {"sets": sets, "durable": durable, "restart": restart}
+def checkpoint(report: Report, options: Namespace) -> None:
+    """Keys are overwritten until a checkpoint begins. The server may use all cores, as the checkpoint has a thread."""
+    with ExitStack() as stack:
+        data = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shardkv-measure.")), "data")
+        server = stack.enter_context(one_node(threads=0, data_dir=data))
+
+        def is_under_way() -> bool:
+            """The manifest names the files of a checkpoint when it is complete."""
+            numbers = [int(file.name.partition("-")[2]) for file in data.glob("checkpoint-*")]
+            return bool(numbers) and f"checkpoint {max(numbers)} " not in (data / "manifest").read_text()
+
+        server.fill(depth=64, keys=options.keys)
+        count, step = options.keys, min(options.keys, 20_000)
+        while not is_under_way():
+            if count > 5 * options.keys + 10_000_000:
+                raise MeasureError(f"no checkpoint was seen during {count:,} Sets")
+            server.fill(depth=64, keys=step)
+            count += step
+        run = partial(server.run, keys=options.keys, get_percent=50, rate=10_000, seconds=0.5, warmup=0.01)
+        during = [run()]
+        while is_under_way():
+            during.append(run())
+        written = int(re.findall(r"\bwrite_bytes: (\d+)", Path(f"/proc/{server.process.id}/io").read_text())[0])
+        after = [run() for _ in during]
+    report.text("10,000 Gets and Sets a second, in runs of 0.5 s. The longest latency bounds the pause (target 1 ms).")
+    for name, runs in (("during a checkpoint", during), ("after it", after)):
+        cells = {f"{each}, ms": spread([run[f"{each}_us"] / 1000 for run in runs]) for each in ("p99", "max")}
+        report.row({f"{options.keys:,} keys": name, "runs": len(runs), **cells})
+    sizes = {"of records with their headers": 80, "of keys and values": 48}
+    cells = {f"per byte {name}": f"{written / count / size:.2f}" for name, size in sizes.items()}
+    report.row({"bytes written, log and checkpoint": f"{count:,} Sets", **cells, "target": WRITTEN_TARGET})
+
+
+PARTS = {"sets": sets, "durable": durable, "restart": restart, "checkpoint": checkpoint}
