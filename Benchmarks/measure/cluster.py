@@ -42,13 +42,18 @@ class Cluster:
         threads: int = 0,
         program: Command = (),
         machines: Machines | None = None,
+        release: str = "",
         **options: object,
     ) -> None:
-        """With `threads`, servers have cores of their own. `program` runs `shardkv`; the options are the servers'."""
+        """With `threads`, servers have cores of their own. `program` runs `shardkv`; the options are the servers'.
+
+        An option that is a dict has a value for each node. `release` is another program for servers and commands.
+        """
+        self._shardkv, self._options = release or shardkv(), {"threads": threads or 1, **options}
         self._machines = machines
         self.owners, self.ports = owners, {f"n{number + 1}": free_port() for number in range(size)}
         self._cores, self._load_cores = cores_for(threads) if threads else ([], [])
-        self._command = [*(program or [shardkv()]), "server", *flags({"threads": threads or 1, **options})]
+        self._command = [*(program or [self._shardkv]), "server"]
 
     def __enter__(self) -> Cluster:
         with ExitStack() as stack:
@@ -77,9 +82,14 @@ class Cluster:
     def __exit__(self, *_: object) -> None:
         self._stack.close()
 
+    @property
+    def processes(self) -> list[Process]:
+        return [node.process for node in self.nodes.values()]
+
     def start(self, node: str) -> None:
         place = self._machines.on(node) if self._machines else []
-        process = Process(*place, *self._command, "--shardmap", self.map, "--node", node, cores=self._cores)
+        own = flags({name: value[node] if isinstance(value, dict) else value for name, value in self._options.items()})
+        process = Process(*place, *self._command, *own, "--shardmap", self.map, "--node", node, cores=self._cores)
         self.nodes[node] = Server(self._stack.enter_context(process), "kv", self.ports[node], self._load_cores)
 
     def stop(self, node: str) -> None:
@@ -105,7 +115,7 @@ class Cluster:
         self.command("status", "--wait-ready", 300)
 
     def command(self, *words: object) -> str:
-        return call(shardkv(), *words, "--shardmap", self.map)
+        return call(self._shardkv, *words, "--shardmap", self.map)
 
     def view(self, shard: str) -> tuple[int, str]:
         """The number of a shard's view, and its primary."""
