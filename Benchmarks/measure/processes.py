@@ -9,8 +9,10 @@ import signal
 import socket
 import subprocess
 import tempfile
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 from programs import MeasureError
 
@@ -96,6 +98,17 @@ def free_port() -> int:
         with socket.socket() as candidate, contextlib.suppress(OSError):
             candidate.bind(("127.0.0.1", port))
             return port
+
+
+def eventually(what: str, attempt: Callable[[], Any]) -> Any:
+    """The first true result of an attempt, which may fail to connect while a server starts."""
+    end = time.monotonic() + 30
+    while time.monotonic() < end:
+        with contextlib.suppress(ConnectionError):
+            if result := attempt():
+                return result
+        time.sleep(0.05)
+    raise MeasureError(f"not true after 30 s: {what}")
 
 
 def flags(options: Mapping[str, object]) -> list[object]:

@@ -14,7 +14,7 @@ from pathlib import Path
 from callgrind import counted, counting
 from cluster import Cluster, all_on, one_node
 from processes import Process, cores_for, flags, free_port
-from programs import ROOT, swift_program
+from programs import ROOT, grpc_peer, swift_program
 from report import Report
 from samples import Results, in_turns, middle, ratios, spread
 from servers import Result, result
@@ -62,7 +62,7 @@ def batches(report: Report, options: Namespace) -> None:
 
 
 def grpc(report: Report, options: Namespace) -> None:
-    program, port = swift_program("grpc-peer", ROOT / "Benchmarks/GRPCPeer"), free_port()
+    program, port = grpc_peer(), free_port()
     with Process(program, "serve", "--port", port, cores=cores_for(1)[0]):
         for callers in CALLERS:
             call = partial(run, program, "call", port=port, callers=callers, seconds=options.seconds, warmup=0.3)
