@@ -30,13 +30,16 @@ extension FakeCluster {
                 return Reaction(bytes: refuse(header, payload, at: node, &state))
             }
             let question = Question(header: header, asked: asked, node: node, view: view, clock: clock(wall))
-            if question.asksForView, !state.peekAction(node, asked.event).isSilent {
+            let command = state.commands.charge(asked.event, key: asked.key, version: asked.version)
+            // The rules in force are meant for the command under way.
+            let isLate = command != state.commands.current
+            if question.asksForView, isLate || !state.peekAction(node, asked.event).isSilent {
                 return Reaction(bytes: answer(question, &state))
             }
-            let action = state.takeAction(node, asked.event)
-            if state.first == nil, asked.event != .view { state.first = node }
+            let action = isLate ? FaultAction(kind: .honest) : state.takeAction(node, asked.event)
+            if !isLate, state.first == nil, asked.event != .view { state.first = node }
             var request = Request(
-                command: state.command,
+                command: command,
                 node: node,
                 event: asked.event,
                 arrivedAt: now,
@@ -46,6 +49,7 @@ extension FakeCluster {
             )
             defer { state.requests.append(request) }
             if case .hang = action.kind { return nil }
+            if case .dead = action.kind { return Reaction(stopsReading: true) }
             if case .superseded(let ahead) = action.kind {
                 request.superseding = Version(time: asked.version.time + ahead << 16, writer: 2)
             }
@@ -66,7 +70,7 @@ extension FakeCluster {
     ) -> Reaction {
         let header = question.header
         switch kind {
-        case .honest, .hang, .stranger:
+        case .honest, .hang, .dead, .stranger:
             return Reaction(bytes: answer(question, &state))
         case .value(let value):
             let message = GetResponse(value: value ?? [], wasFound: value != nil)
@@ -93,7 +97,7 @@ extension FakeCluster {
             return Reaction(bytes: Array(whole.prefix(whole.count / 2)), closes: true)
         case .goAway(let error, let answers):
             let rest = answers ? answer(question, &state) : []
-            return Reaction(bytes: frame(.goAway, error) + rest, closes: true)
+            return Reaction(bytes: frame(.goAway, error) + rest, closes: !answers, drains: answers)
         }
     }
 

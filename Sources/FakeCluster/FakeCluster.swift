@@ -16,6 +16,10 @@ final class FakeCluster: Sendable {
         var isDripping = false
         /// Then the connection ends.
         var closes = false
+        /// The node reads nothing more from the connection, and leaves it open.
+        var stopsReading = false
+        /// The bytes hold a GOAWAY, and the connection stays open.
+        var drains = false
     }
 
     /// A request that a node got.
@@ -38,8 +42,7 @@ final class FakeCluster: Sendable {
         var views: [String: [Int: View]] = [:]
         var rules: [(rule: FaultRule, uses: [String: Int])] = []
         var store = FakeStore()
-        /// The command under way, counted from 0.
-        var command = 0
+        var commands = CommandLog()
         /// The node that got the command's first request.
         var first: String?
         var requests: [Request] = []
@@ -107,7 +110,7 @@ final class FakeCluster: Sendable {
                 cluster: Self.name
             )
             switch action.kind {
-            case .hang: return nil
+            case .hang, .dead: return nil
             case .cut: reaction.closes = true
             case .half:
                 reaction.bytes = Array(frame(.hello, hello).dropLast())

@@ -38,6 +38,7 @@ private final class FakePeerHandler: ChannelInboundHandler {
     private var input: [UInt8] = []
     private var hasPreface = false
     private var isDeaf = false
+    private var hasSentGoAway = false
     private let time = SystemTime()
 
     init(_ node: String, _ cluster: FakeCluster) {
@@ -51,6 +52,12 @@ private final class FakePeerHandler: ChannelInboundHandler {
         if !hasPreface { readPreface(context) }
         while hasPreface, !isDeaf, let (header, payload) = nextFrame() {
             switch FrameType(rawValue: header.type) {
+            case .request where hasSentGoAway:
+                // A search for a view runs beside the commands: its request may have left before GOAWAY arrived.
+                if let event = NodeEvent(method: header.code), event != .view {
+                    cluster.violation("\(node) got a \(event.rawValue) on a connection after its GOAWAY")
+                }
+                react(FakeCluster.Reaction(closes: true), context)
             case .request:
                 let (now, wall) = (time.monotonicMilliseconds, time.wallMilliseconds)
                 if let reaction = cluster.received(header, payload, at: node, now: now, wall: wall) {
@@ -96,15 +103,16 @@ private final class FakePeerHandler: ChannelInboundHandler {
 
     private func react(_ reaction: FakeCluster.Reaction, _ context: ChannelHandlerContext) {
         // Requests that came in the same read as the one that ends the connection are lost with it.
-        if reaction.closes { isDeaf = true }
-        guard reaction.delayMilliseconds > 0 else { return Self.perform(reaction, context.channel) }
+        if reaction.closes || reaction.stopsReading { isDeaf = true }
+        guard reaction.delayMilliseconds > 0 else { return perform(reaction, context.channel) }
         let channel = context.channel
-        channel.eventLoop.scheduleTask(in: .milliseconds(reaction.delayMilliseconds)) {
-            Self.perform(reaction, channel)
+        channel.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(reaction.delayMilliseconds)) {
+            self.perform(reaction, channel)
         }
     }
 
-    private static func perform(_ reaction: FakeCluster.Reaction, _ channel: any Channel) {
+    private func perform(_ reaction: FakeCluster.Reaction, _ channel: any Channel) {
+        if reaction.drains { hasSentGoAway = true }
         if reaction.isDripping {
             for byte in reaction.bytes { channel.writeAndFlush(ByteBuffer(bytes: [byte]), promise: nil) }
         } else {

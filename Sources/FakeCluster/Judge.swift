@@ -7,7 +7,7 @@ struct Judge {
     /// The command's, in the order of their arrival.
     let requests: [FakeCluster.Request]
     let store: FakeStore
-    /// The nodes' clock now.
+    /// The nodes' clock at the reply.
     let clock: UInt64
 
     /// What is wrong; nil = nothing.
@@ -36,7 +36,7 @@ struct Judge {
             guard let last = versions.last, let greatest = requests.compactMap(\.superseding).max() else {
                 return "no write was superseded"
             }
-            return last > greatest ? nil : "the last version is not above the one in place; \(story)"
+            return last > greatest ? nil : "the last version is not above \(shown(greatest)); \(story)"
         case .waited(let nodes, let events, let milliseconds):
             return waitFault(matching(nodes, events), milliseconds)
         case .timeout(let events, let most):
@@ -85,12 +85,12 @@ struct Judge {
         let start = requests[0].arrivedAt
         return requests.map { request in
             var told = "\(request.event.rawValue) at \(request.node) after \(request.arrivedAt - start) ms"
-            if request.event.isWrite {
-                told += " with version \(request.version.time)-\(request.version.writer)"
-            }
+            if request.event.isWrite { told += " with version \(shown(request.version))" }
             return told
         }.joined(separator: ", ")
     }
+
+    private func shown(_ version: Version) -> String { "\(version.time)-\(version.writer)" }
 
     private func shown(_ bytes: [UInt8]?) -> String {
         bytes.map { String(decoding: $0, as: UTF8.self).debugDescription } ?? "missing"

@@ -95,13 +95,15 @@ struct FaultAction {
         case superseded(aheadMilliseconds: UInt64)
         /// Never answers.
         case hang
+        /// The connection stays open and carries nothing any more, not even the answer to a PING.
+        case dead
         /// Closes the connection without an answer, before or after it did what was asked.
         case cut(executes: Bool)
         /// Sends a part of the answer, then closes.
         case half
         /// Has this view of its shard from now on, and answers by it.
         case serve(View)
-        /// Announces the end of the connection; `answers` what it received all the same, then closes.
+        /// Announces the end of the connection; closes it, or `answers` and leaves that to the client.
         case goAway(RPCError, answers: Bool)
         /// At this address is another node, or one of another cluster.
         case stranger(String, cluster: String?)
@@ -117,7 +119,7 @@ struct FaultAction {
     /// The node does not say a thing.
     var isSilent: Bool {
         switch kind {
-        case .hang, .cut: true
+        case .hang, .dead, .cut: true
         default: false
         }
     }

@@ -99,6 +99,7 @@ struct ScenarioParser {
         case "value": return .value(try line.bytes("a value"))
         case "missing": return .value(nil)
         case "hang": return .hang
+        case "dead": return .dead
         case "half": return .half
         case "cut": return .cut(executes: line.take("executed"))
         case "superseded": return .superseded(aheadMilliseconds: try line.number("how far"))

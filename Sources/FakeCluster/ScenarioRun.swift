@@ -22,6 +22,15 @@ struct ScenarioRun {
         let fault: String?
     }
 
+    /// A command, and how things stood when its reply came.
+    private struct Outcome {
+        let command: Scenario.ClientCommand
+        let number: Int
+        let reply: [UInt8]?
+        let store: FakeStore
+        let clock: UInt64
+    }
+
     private let scenario: Scenario
     private let cluster: FakeCluster
     private let servers: [FakeNodeServer]
@@ -57,7 +66,7 @@ struct ScenarioRun {
         }
         let client = try ClientProcess(command, environment: ["SHARDKV_SHARDMAP": mapPath])
         defer { client.stop() }
-        var verdicts: [Verdict] = []
+        var outcomes: [Outcome] = []
         for entry in scenario.entries {
             switch entry {
             case .rule(let rule): cluster.state.withLock { $0.rules.append((rule: rule, uses: [:])) }
@@ -70,35 +79,31 @@ struct ScenarioRun {
                 try remap(shard, members)
             case .serve(let view): cluster.serve(view)
             case .pause(let milliseconds): usleep(milliseconds * 1000)
-            case .command(let command):
-                verdicts += judge(command, reply(of: client, to: command))
+            case .command(let command): outcomes.append(run(command, by: client))
             }
         }
-        return verdicts
+        // Only now, because a request may arrive after the reply to its command.
+        return outcomes.flatMap { judge($0) }
             + cluster.state.withLock { state in
                 state.violations.map { Verdict(lineNumber: 0, text: "the protocol", fault: $0) }
             }
     }
 
-    private func reply(of client: ClientProcess, to command: Scenario.ClientCommand) -> [UInt8]? {
+    private func run(_ command: Scenario.ClientCommand, by client: ClientProcess) -> Outcome {
         cluster.state.withLock { state in
-            state.command += 1
+            state.commands.begin(command.line)
             state.first = nil
         }
         client.send(line: command.line)
-        return client.reply(withinMilliseconds: Self.replyLimitMilliseconds)
+        let reply = client.reply(withinMilliseconds: Self.replyLimitMilliseconds)
+        let (number, store) = cluster.state.withLock { ($0.commands.current, $0.store) }
+        return Outcome(command: command, number: number, reply: reply, store: store, clock: clock)
     }
 
-    private func judge(_ command: Scenario.ClientCommand, _ reply: [UInt8]?) -> [Verdict] {
-        let judge = cluster.state.withLock { state in
-            Judge(
-                reply: reply,
-                requests: state.requests.filter { $0.command == state.command },
-                store: state.store,
-                clock: clock
-            )
-        }
-        return command.expectations.map { expectation in
+    private func judge(_ outcome: Outcome) -> [Verdict] {
+        let requests = cluster.state.withLock { $0.requests }.filter { $0.command == outcome.number }
+        let judge = Judge(reply: outcome.reply, requests: requests, store: outcome.store, clock: outcome.clock)
+        return outcome.command.expectations.map { expectation in
             Verdict(
                 lineNumber: expectation.lineNumber,
                 text: expectation.text,

@@ -62,6 +62,18 @@ struct ScenarioTests {
         #expect(verdicts.contains { $0.fault == "n1 got a wrong preface" })
     }
 
+    @Test func aLateRequestCountsForItsOwnCommand() async throws {
+        // Replies to the first command at once, and executes it when the second one has come.
+        let script = #"""
+            read -r first; echo OK; read -r second
+            echo "$first" | "$0" shell >/dev/null
+            echo green
+            """#
+        let verdicts = try await play("healthy.txt", to: ["/bin/sh", "-c", script, Self.shell[0]])
+        let verdict = try #require(verdicts.first { $0.text == "one-version" })
+        #expect(verdict.fault == nil)
+    }
+
     @Test func faultsAreExplained() async throws {
         #expect(try await play("healthy.txt", to: ["/bin/true"]).first?.fault == "the reply is missing")
         await #expect { try await play("no-such-scenario.txt", to: ["/bin/true"]) } throws: { error in
