@@ -2,8 +2,7 @@
 # Tests the Python client in a virtual environment of its own: lint, types, then all tests.
 #
 # SHARDKV_BINARY=PROGRAM is the server to test with, SHARDKV_FAKE_CLUSTER=PROGRAM plays the scenarios
-# (shardkv-fake-cluster); without them those tests are skipped. SHARDKV_MUTATIONS=1 also puts faults into the client,
-# one after the other, and checks that the scenarios notice.
+# (shardkv-fake-cluster); without them those tests are skipped.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
 source "$(dirname "$0")/requirements.sh"
@@ -30,7 +29,3 @@ measure=(--target-version py39 ../../Benchmarks/measure)
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${measure[@]}"
 "$environment/bin/mypy"
 "$environment/bin/pytest" --quiet
-# Faults put into the client, which the scenarios have to notice: minutes.
-if [ -n "${SHARDKV_FAKE_CLUSTER:-}" ] && [ "${SHARDKV_MUTATIONS:-}" = 1 ]; then
-    "$environment/bin/python" tools/mutations.py >&2
-fi

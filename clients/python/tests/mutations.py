@@ -1,0 +1,261 @@
+"""Faults that a client could have, each with a scenario that notices it. test_mutations.py plays them."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Mutation(NamedTuple):
+    """In one file of the package, a wrong text replaces the right one."""
+
+    fault: str
+    scenario: str
+    failure: str
+    """A part of what the scenario reports, as "expectation: what happened"."""
+    file: str
+    right: str
+    wrong: str
+
+
+MUTATIONS = [
+    # Connections
+    Mutation(
+        "a dead connection is kept",
+        "dead-connection",
+        'stored k y: the cluster holds "u"',
+        "connection.py",
+        "if step is Step.GIVE_UP:",
+        "if False:",
+    ),
+    Mutation(
+        "GOAWAY is ignored",
+        "goaway",
+        "on a connection after its GOAWAY",
+        "connection.py",
+        "elif frame.type == FrameType.GOAWAY:",
+        "elif False:",
+    ),
+    Mutation(
+        "GOAWAY drops the answers that are still to come",
+        "goaway",
+        "asked n1 get 1: 2 requests",
+        "connection.py",
+        "self.drain(ReplicaError(",
+        "self.close(ReplicaError(",
+    ),
+    Mutation(
+        "a stranger is asked",
+        "stranger",
+        "asked n1 get 1: 0 requests came; get at",
+        "identity.py",
+        "if hello.node != name and name not in self.addresses:",
+        "if False:",
+    ),
+    Mutation(
+        "answers are matched by their order",
+        "noise",
+        'reply v: the reply is "\\"\\\\x01',
+        "connection.py",
+        "answer, timer = self._calls.pop(frame.request_id, (None, None))",
+        "answer, timer = self._calls.pop(next(iter(self._calls), 0), (None, None))",
+    ),
+    # Deadlines and retries
+    Mutation(
+        "ignored deadline: a call takes five times as long as it may",
+        "healthy",
+        "timeout set 3000: a request to n1",
+        "calls.py",
+        "cluster.loop.time() + timeout",
+        "cluster.loop.time() + 5 * timeout",
+    ),
+    Mutation(
+        "the server is not told how long its caller waits",
+        "healthy",
+        "tells a timeout of 0 ms",
+        "connection.py",
+        "method, request_id, timeout_ms, payload",
+        "method, request_id, 0, payload",
+    ),
+    Mutation(
+        "a silent primary is waited for until the deadline",
+        "hung-primary",
+        "asked n2 set 1: 0 requests",
+        "writes.py",
+        "return Wait(looks_for_view=waiting[-1].patience_end == math.inf)",
+        "return Wait()",
+    ),
+    Mutation(
+        "no backoff",
+        "backoff",
+        "asked n1 set 2..100",
+        "retries.py",
+        "return uniform(0, FIRST_WAIT * 2 ** min(attempt, DOUBLINGS))",
+        "return 0.0",
+    ),
+    Mutation(
+        "the server's retry-after is ignored",
+        "overloaded",
+        "n1 was asked again after",
+        "retries.py",
+        "if error and error.retry_after_ms:",
+        "if False:",
+    ),
+    Mutation(
+        "reads have no retry budget",
+        "retry-budget",
+        "asked n1 get 2..210",
+        "reads.py",
+        "not self._cluster.budget.withdraw()",
+        "False",
+    ),
+    Mutation(
+        "writes have no retry budget",
+        "retry-budget",
+        "asked n1 set 1..50",
+        "writes.py",
+        "self._cluster.budget.withdraw()",
+        "True",
+    ),
+    # Routing
+    Mutation(
+        "wrong hash: FNV-1a in place of FNV-1",
+        "routing",
+        "asked n4 set 1: 0 requests",
+        "hashing.py",
+        "value = value * 16777619 & 0xFFFFFFFF ^ byte",
+        "value = (value ^ byte) * 16777619 & 0xFFFFFFFF",
+    ),
+    Mutation(
+        "a write goes to a member that is not the primary",
+        "healthy",
+        "asked n1 set 1: 0 requests",
+        "writes.py",
+        "return self._route.members[0]",
+        "return self._route.members[-1]",
+    ),
+    Mutation(
+        "the view in an error is ignored",
+        "redirect",
+        "asked n2 get 1: 0 requests",
+        "cluster.py",
+        "if error.view is not None:",
+        "if False:",
+    ),
+    Mutation(
+        "an older view takes the place of a newer one",
+        "older-view",
+        "asked n1 get 0: 1 requests",
+        "routing.py",
+        "if view.epoch > self.route(view.shard).view:",
+        "if True:",
+    ),
+    Mutation(
+        "a new map is never followed",
+        "new-map",
+        "asked n2 set 1: 0 requests",
+        "map_sources.py",
+        "if content != self._content:",
+        "if False:",
+    ),
+    # Reads
+    Mutation(
+        "a failed read asks the same node again",
+        "internal-error",
+        "each-once get: a node was asked again",
+        "reads.py",
+        "if may_pass else None",
+        "if may_pass else 0.0",
+    ),
+    Mutation(
+        "a missing key is an error, which another replica may not have",
+        "missing-is-an-answer",
+        'reply (nil): the reply is "v"',
+        "reads.py",
+        "return Done(decoded(kv_pb2.GetResponse, payload))",
+        "response = decoded(kv_pb2.GetResponse, payload)\n"
+        "        if not response.was_found:\n"
+        '            raise ReplicaError(StatusCode.NOT_FOUND, "no such key")\n'
+        "        return Done(response)",
+    ),
+    Mutation(
+        "an invalid read goes to every replica",
+        "final-errors",
+        "asked * get 1: 3 requests",
+        "reads.py",
+        "if error.ends_call:",
+        "if False:",
+    ),
+    Mutation(
+        "a read waits for a hung replica until the deadline",
+        "hung-replica",
+        "asked others get 1: 0 requests",
+        "reads.py",
+        "if is_waiting and now < self._more_at:\n            return Wait(self._more_at)",
+        "if is_waiting:\n            return Wait()",
+    ),
+    # Writes
+    Mutation(
+        "dropped version: the servers stamp a write",
+        "healthy",
+        "a write has no version",
+        "writes.py",
+        "version_time=version.time,\n            version_writer=version.writer,\n            expires",
+        "expires",
+    ),
+    Mutation(
+        "each attempt of a write has a version of its own",
+        "cut-connection",
+        "the versions differ",
+        "writes.py",
+        "write, version = self._write, self._version",
+        "write, version = self._write, self._cluster.clock.stamp()",
+    ),
+    Mutation(
+        "no stamp anew above the version in place",
+        "superseded",
+        "above-superseding: the last version is not above",
+        "writes.py",
+        "if not self._may_have_happened:\n            self._version",
+        "if False:\n            self._version",
+    ),
+    Mutation(
+        "a write in doubt is stamped anew",
+        "in-doubt",
+        "the versions differ",
+        "writes.py",
+        "if not self._may_have_happened:\n            self._version",
+        "if True:\n            self._version",
+    ),
+    Mutation(
+        "a condition that fails after a lost answer is certain",
+        "conditional-write",
+        'fails UNKNOWN: the reply is "(exists)"',
+        "writes.py",
+        "if self._may_have_happened:  # an",
+        "if False:  # an",
+    ),
+    Mutation(
+        "a write in doubt is reported as certain",
+        "error-in-doubt",
+        'fails UNKNOWN: the reply is "ERROR RESOURCE_EXHAUSTED',
+        "running.py",
+        "is_indeterminate=self._may_have_happened",
+        "is_indeterminate=False",
+    ),
+    Mutation(
+        "the condition is not sent",
+        "conditional-write",
+        'reply (exists): the reply is "OK"',
+        "writes.py",
+        "if_absent=write.if_absent",
+        "if_absent=False",
+    ),
+    Mutation(
+        "a write is repeated after a final error",
+        "final-errors",
+        "asked * delete 1",
+        "writes.py",
+        "if error.ends_call or not may_pass:",
+        "if self._retries > 1:",
+    ),
+]

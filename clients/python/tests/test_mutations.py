@@ -1,0 +1,76 @@
+"""The scenarios notice each fault of mutations.py. That the client passes without a fault is test_scenarios.py."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from mutations import MUTATIONS, Mutation
+
+PLAYER = os.environ.get("SHARDKV_FAKE_CLUSTER")
+PACKAGE = Path(__file__).parents[1] / "src" / "shardkv"
+SCENARIOS = Path(__file__).parents[3] / "proto" / "conformance" / "scenarios"
+AT_ONCE = 4
+"""Most of a scenario is waiting."""
+PLAYS = 3
+"""A busy machine can hide a fault: a client that is held up seems to wait as it should."""
+
+each_mutation = pytest.mark.parametrize("mutation", MUTATIONS, ids=lambda mutation: mutation.fault)
+
+
+def mutated_source(mutation: Mutation) -> str:
+    source = (PACKAGE / mutation.file).read_text()
+    assert source.count(mutation.right) == 1, f"{mutation.file} has changed; update the mutation"
+    return source.replace(mutation.right, mutation.wrong)
+
+
+def is_noticed(mutation: Mutation, report: str) -> bool:
+    """Only the expected failure counts, and not that of a client that has crashed."""
+    return mutation.failure in re.sub(r"\n {9}", ": ", report) and "the reply is missing" not in report
+
+
+def play(mutation: Mutation) -> str:
+    """The report on a copy of the client that has the fault."""
+    with tempfile.TemporaryDirectory() as folder:
+        copy = shutil.copytree(PACKAGE, Path(folder) / "shardkv")
+        (copy / mutation.file).write_text(mutated_source(mutation))
+        scenario = SCENARIOS / f"{mutation.scenario}.txt"
+        command = [str(PLAYER), "--quiet", str(scenario), "--", sys.executable, "-m", "shardkv", "shell"]
+        environment = os.environ | {"PYTHONPATH": folder}
+        for _ in range(PLAYS):
+            result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=240)
+            if is_noticed(mutation, result.stdout):
+                break
+    return result.stdout + result.stderr
+
+
+@pytest.fixture(scope="module")
+def reports() -> Iterator[dict[Mutation, Future[str]]]:
+    pool = ThreadPoolExecutor(AT_ONCE)
+    yield {mutation: pool.submit(play, mutation) for mutation in MUTATIONS}
+    pool.shutdown(cancel_futures=True)
+
+
+def test_there_are_mutations() -> None:
+    assert len(MUTATIONS) >= 20
+
+
+@each_mutation
+def test_it_applies(mutation: Mutation) -> None:
+    compile(mutated_source(mutation), mutation.file, "exec")
+    assert (SCENARIOS / f"{mutation.scenario}.txt").exists()
+
+
+@pytest.mark.skipif(not PLAYER, reason="SHARDKV_FAKE_CLUSTER does not name the program that plays the scenarios")
+@each_mutation
+def test_its_scenario_notices_it(mutation: Mutation, reports: dict[Mutation, Future[str]]) -> None:
+    report = reports[mutation].result()
+    assert is_noticed(mutation, report), report or f"{mutation.scenario} passes"
