@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from google.protobuf import descriptor_pb2, descriptor_pool
 from google.protobuf.message import DecodeError, Message
 
 from shardkv import Reason, ShardMapError, StatusCode, kv_pb2
@@ -162,3 +163,11 @@ def test_versions() -> None:
     assert versions == sorted(set(versions))
     for vector in vectors["stamps"]:
         assert next_time(int(vector["clock_ms"]), int(vector["greatest_seen"])) == int(vector["time"])
+
+
+def test_the_messages_fit_in_one_process_with_those_of_etcd() -> None:
+    etcd = descriptor_pb2.FileDescriptorProto(name="kv.proto", package="mvccpb")
+    pool = descriptor_pool.DescriptorPool()
+    pool.AddSerializedFile(etcd.SerializeToString())
+    pool.AddSerializedFile(kv_pb2.DESCRIPTOR.serialized_pb)
+    assert pool.FindMessageTypeByName("kv.GetRequest").file.name == "shardkv/kv.proto"
