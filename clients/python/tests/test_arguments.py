@@ -64,6 +64,7 @@ WRONG_TYPES: list[Call] = [
     *with_argument(MANY_KEYS, 0, "key", b"key", None, 5, [None], [5]),
     *with_argument(named("set_many"), 0, "key", None, [("a", "b")], {"a": None}, {5: "a"}, {"a": 5}),
     *with_option(CALLS, "timeout", "1", b"1", True, [1], datetime.timedelta(1), 1j),
+    *with_option(named("set", "delete"), "durable", None, "false", 1),
     *with_option(WITH_TTL, "ttl", "1", b"1", True, [1], datetime.timedelta(1), 1j),
     *with_option(WITH_VERSION, "if_version", 5, (1, 2), "0" * 32, True, Version("1", 2), Version(1.5, 2)),  # type: ignore[arg-type]
 ]

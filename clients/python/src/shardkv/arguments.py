@@ -124,6 +124,13 @@ def integer(what: str, value: object) -> int:
     return result
 
 
+def flag(what: str, value: object) -> bool:
+    """True or False, and not what only counts as one, such as "false" or None."""
+    if not isinstance(value, bool):
+        raise TypeError(f"{what} must be a bool, not {type(value).__name__}")
+    return value
+
+
 def if_version(version: object) -> Version | None:
     """A condition."""
     if version is None:

@@ -125,7 +125,7 @@ class AsyncClient:
             value=arguments.data("value", value),
             ttl_ms=arguments.ttl_ms(ttl),
             if_version=arguments.if_version(if_version),
-            durable=bool(durable),
+            durable=arguments.flag("durable", durable),
         )
         return await change(self._session.cluster, request, self._seconds(timeout))
 
@@ -159,7 +159,11 @@ class AsyncClient:
         Returns whether it happened: False = another version is in place, or none.
         """
         arguments.ignore_level(consistency)
-        request = Write(key=arguments.key(key), if_version=arguments.if_version(if_version), durable=bool(durable))
+        request = Write(
+            key=arguments.key(key),
+            if_version=arguments.if_version(if_version),
+            durable=arguments.flag("durable", durable),
+        )
         return await change(self._session.cluster, request, self._seconds(timeout)) is not None
 
     async def increment(self, key: Key, by: int = 1, *, ttl: float | None = None, timeout: float | None = None) -> int:
