@@ -50,9 +50,10 @@ async def test_at_the_start_a_refused_file_is_an_error(tmp_path: Path, content: 
     path = tmp_path / "map.json"
     if content is not None:
         path.write_bytes(content)
-    with pytest.raises(ShardMapError, match=fault):
+    with pytest.raises(ShardMapError, match=fault) as caught:
         async with AsyncClient(path):
             pass
+    assert str(path) in str(caught.value)
 
 
 async def test_nodes_tell_the_map_and_its_changes(cluster: FakeCluster) -> None:

@@ -27,9 +27,7 @@ def test_other_texts_are_no_versions(text: str) -> None:
 
 
 @given(st.lists(st.one_of(st.floats(-1e10, 1e12), st.integers(0, 2**64 - 1))), st.booleans())
-def test_no_two_stamps_are_equal_whatever_happens_to_the_clock(
-    events: list[int | float], is_conditional: bool
-) -> None:
+def test_no_two_stamps_are_equal_whatever_happens_to_the_clock(events: list[int | float], is_conditional: bool) -> None:
     wall = 1_700_000_000.0
     clock = VersionClock(lambda: wall, writer=7)
     stamps = {clock.stamp(is_conditional=is_conditional)}

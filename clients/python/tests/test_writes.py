@@ -118,10 +118,11 @@ async def test_an_exhausted_budget_is_an_error_of_its_own(cluster: FakeCluster) 
 
 
 async def test_a_greater_version_is_stamped_above(cluster: FakeCluster) -> None:
+    ahead = int((time.time() + 1800) * 1000) << 16  # later stamps follow it, because it is less than an hour ahead
     async with cluster, cluster.client() as client:
-        cluster.records[b"key"] = kv_pb2.GetResponse(value=b"x", was_found=True, version_time=AHEAD, version_writer=2)
+        cluster.records[b"key"] = kv_pb2.GetResponse(value=b"x", was_found=True, version_time=ahead, version_writer=2)
         version = await client.set("key", "after")
-        assert version and version.time == AHEAD + 1
+        assert version and version.time == ahead + 1
         assert cluster.records[b"key"].value == b"after"
         later = await client.set("other", "value")
         assert later and later > version
