@@ -2,11 +2,11 @@
 ///
 /// A stamp is above the clock, above the one before it, and above the record that it replaces. But a clock that is far
 /// ahead must not take all others along, key by key: tombstones would stay for as long, and once the year 2200 is
-/// reached, no key could be written any more. So a time that is too far ahead counts for one stamp only. That one gets a
-/// writer's number of its own, because a later stamp may come to the same time.
+/// reached, no key could be written any more. So a time that is too far ahead counts for one stamp only. That one gets
+/// a writer's number of its own, because a later stamp may come to the same time.
 public struct VersionStamper: Sendable {
-    /// How far ahead of the clock others are followed, in milliseconds. More than what a shard that has lost its records
-    /// asks for.
+    /// How far ahead of the clock others are followed, in milliseconds. More than what a shard that has lost its
+    /// records asks for.
     public static let followedMilliseconds: UInt64 = 3_600_000
 
     private var writer: UInt64

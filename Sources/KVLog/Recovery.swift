@@ -115,6 +115,10 @@ package final class Recovery: Sendable {
     package func start(now: UInt64) throws(DiskError) -> RecordLog {
         let names = try disk.names()
         var manifest = manifest
+        // A killed process leaves writes that were read just now, and that a power cut could still take.
+        for file in manifest.files where file.end == nil && names.contains(file.name) {
+            try disk.open(file.name, room: 0).flush()
+        }
         state.withLock { state in
             precondition(state.next > manifest.files.count, "the log starts before all files are loaded")
             manifest.isClosed = false

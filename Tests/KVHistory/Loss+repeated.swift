@@ -1,7 +1,7 @@
 extension Loss {
     /// A write that was under way when all records were lost can take effect before that and, by its next attempt,
-    /// after it. So it counts as two writes of two values, each of which may have happened. So does every earlier write,
-    /// where older records were left.
+    /// after it. So it counts as two writes of two values, each of which may have happened. So does every earlier
+    /// write, where older records were left.
     package static func separate(_ operations: [Operation], by losses: [Loss]) -> [Operation] {
         losses.sorted { $0.span.begin < $1.span.begin }.reduce(operations) { $1.separate($0) }
     }

@@ -98,7 +98,7 @@ import Testing
     @Test func aVersionFromTheFutureConcernsItsKeyOnly() throws {
         let server = Server()
         let (key, other) = (server.key(), server.key("other"))
-        let future = Version(milliseconds: TimeToLive.latest, writer: 2)
+        let future = Version(milliseconds: TimeToLive.latest - 366 * 86_400_000, writer: 2)
         _ = try server.call(SetRequest(key: key, value: [1], version: future))
         for number in 2...3 as ClosedRange<UInt8> {
             _ = try server.call(SetRequest(key: key, value: [number]))
@@ -199,7 +199,7 @@ import Testing
 
     @Test func aDeleteFromTheFutureBindsItsKeyAlone() throws {
         let server = Server(shardCount: 1)
-        let future = Version(milliseconds: TimeToLive.latest, writer: 2)
+        let future = Version(milliseconds: TimeToLive.latest - 366 * 86_400_000, writer: 2)
         _ = try server.call(DeleteRequest(key: [1], version: future))
         server.now += 70_000
         maintain(server, milliseconds: 20_000)

@@ -109,7 +109,7 @@ import Testing
     }
 
     /// A node that joins while another one merges the disks must leave it its own.
-    @Test func whoeverMergesTheDisksGetsAllOfThem() throws {
+    @Test func theNodeThatMergesTheDisksGetsAllOfThem() throws {
         let (cluster, map) = try makeCluster([["n1", "n2", "n3"]]) { $0.hasDisks = true }
         cluster.crash("n3")
         cluster.run(milliseconds: 3000)

@@ -248,6 +248,8 @@ struct ServerLoop: ~Copyable {
         }
         connectionsByNumber[connection.pointee.protocolState.number] = nil
         ended.append(connection.pointee.protocolState.number)
+        // Closing alone leaves it in the epoll while another process refers to the socket, as a new child does.
+        mailbox.epoll.remove(connection.pointee.socket)
         Connection.destroy(connection)
         gauges.connectionCount.subtract(1, ordering: .relaxed)
     }
