@@ -67,9 +67,10 @@ extension Node {
             tell(name, committed: request.committed)
             request.committed = []
         }
-        if isDurable { watchView(of: Array(rounds), until: now + times.flush) }
-        let timeout = UInt32(isDurable ? times.flush : times.silence)
-        surroundings.send(request, to: name, timeoutMilliseconds: timeout) { result in
+        let isLarge = rounds[rounds.startIndex].bytes > messageBytes
+        let timeout = isLarge ? times.bulk : isDurable ? times.flush : times.silence
+        if timeout > times.silence { watchView(of: Array(rounds), until: now + timeout) }
+        surroundings.send(request, to: name, timeoutMilliseconds: UInt32(timeout)) { result in
             switch result {
             case .success(let response):
                 let places = Set(response.refused)
@@ -100,7 +101,7 @@ extension Node {
         surroundings.after(milliseconds: Self.retryMilliseconds) { self.store(self.renewOutdated(rounds), at: name) }
     }
 
-    /// A disk may take longer than a failover: the records do not wait for a replica that is dropped meanwhile.
+    /// A flush or a large value may take longer than a failover: records do not wait for a replica that is dropped.
     private func watchView(of rounds: [Spread.Round], until end: UInt64) {
         guard !rounds.isEmpty, surroundings.now < end else { return }
         surroundings.after(milliseconds: times.heartbeat / 4) {

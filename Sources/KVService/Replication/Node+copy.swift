@@ -7,7 +7,6 @@ import Synchronization
 /// Takes records over from other replicas, page by page: all of them when it joins (R9), those that may not be
 /// committed when it becomes the primary (R6).
 extension Node {
-    private static let timeoutMilliseconds: UInt32 = 5000
     private static let sliceBudget = 300_000
 
     /// The store that a copy fills, by its number: a later one gets nothing of it.
@@ -21,7 +20,7 @@ extension Node {
         condition.withLock { $0.copies[shard] = CopyProgress(source: source, startedAt: surroundings.now) }
         let page = CopyPage(shard: shard, view: joined, maxPageBytes: copyOptions.pageBytes)
         @Sendable func ask(_ page: CopyPage, _ take: @escaping @Sendable (Result<CopyResponse, RPCError>) -> Void) {
-            surroundings.send(CopyRequest(page), to: source, timeoutMilliseconds: Self.timeoutMilliseconds) { result in
+            surroundings.send(CopyRequest(page), to: source, timeoutMilliseconds: UInt32(times.bulk)) { result in
                 let result = self.take(result, into: target)
                 guard case .success(let response) = result else { return take(result) }
                 let bytes = response.records.reduce(0) { $0 + $1.bytes }
@@ -56,7 +55,7 @@ extension Node {
     func gather(_ shard: Int, view: UInt64, from name: String, isOfDisk: Bool) {
         if name == self.name { return mergeFound(shard, view: view) }
         let target = Target(shard: shard, generation: generation(of: shard))
-        @Sendable func askPage(_ token: [UInt8]) {
+        @Sendable func askPage(_ token: [UInt8], isLarge: Bool = false) {
             let page = CopyPage(
                 shard: shard,
                 view: view,
@@ -64,12 +63,14 @@ extension Node {
                 maxPageBytes: copyOptions.pageBytes,
                 isOfDisk: isOfDisk
             )
-            surroundings.send(GatherRequest(page), to: name, timeoutMilliseconds: UInt32(times.silence)) { result in
+            let timeout = UInt32(isLarge ? times.bulk : times.silence)
+            surroundings.send(GatherRequest(page), to: name, timeoutMilliseconds: timeout) { result in
                 switch self.take(result, into: target) {
                 case .success(let response) where !response.nextPageToken.isEmpty: askPage(response.nextPageToken)
                 case .success where isOfDisk:
                     self.whenKept(shard) { self.step(.gathered(shard: shard, view: view, node: name, isDone: true)) }
                 case .success: self.step(.gathered(shard: shard, view: view, node: name, isDone: true))
+                case .failure(let error) where error.reason == .indeterminate && !isLarge: askPage(token, isLarge: true)
                 case .failure: self.step(.gathered(shard: shard, view: view, node: name, isDone: false))
                 }
             }

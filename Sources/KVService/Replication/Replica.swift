@@ -35,6 +35,8 @@ struct Replica: Sendable {
 
     // MARK: As the primary (R6)
 
+    /// The view in which it became the primary.
+    var primarySince: UInt64 = 0
     /// It knows all that may not be committed.
     var isReady = false
     /// Who has told it, and who is being asked.

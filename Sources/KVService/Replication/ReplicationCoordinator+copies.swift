@@ -50,6 +50,10 @@ extension ReplicationCoordinator {
                 if error.reason == .memoryFull { replica.givesUp = true }
             }
         }
+        // What was found on the disk takes memory too: the next copy goes without it.
+        if replicas[shard - 1].givesUp, replicas[shard - 1].view?.recovering.isEmpty == true {
+            actions.append(.forgetDisk(shard))
+        }
         let attempts = replicas[shard - 1].copyAttempts
         if case .failure(let error) = result, error.reason != .notReady || attempts > 8, attempts & (attempts - 1) == 0
         {
@@ -86,6 +90,7 @@ extension ReplicationCoordinator {
     }
 
     mutating func gathered(_ shard: Int, view: UInt64, from name: String, isDone: Bool) {
+        guard view >= replicas[shard - 1].primarySince else { return }
         change(shard) { [now] replica in
             replica.gathering.remove(name)
             if isDone { replica.gathered.insert(name) } else { replica.gatherAt = now + Self.retryMilliseconds / 10 }

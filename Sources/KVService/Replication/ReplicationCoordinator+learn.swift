@@ -71,6 +71,7 @@ extension ReplicationCoordinator {
             // R6: it decides nothing before it knows what the others have taken.
             if isNowPrimary && !wasPrimary {
                 replica.isReady = view.began == view.number && view.recovering.isEmpty || ablations.contains(.gather)
+                replica.primarySince = view.number
                 replica.gathered = []
                 replica.gathering = []
                 replica.gatherAt = 0

@@ -13,6 +13,8 @@ final class ServerSurroundings: Surroundings {
     private let eventLoopGroup: any EventLoopGroup
     private let registry: any Registry
     private let peers: NodeConnections
+    private let bulkPeers: NodeConnections
+    private let times: ReplicationTimes
 
     /// - Parameter options: by which the other servers know this one.
     init(
@@ -27,14 +29,17 @@ final class ServerSurroundings: Surroundings {
         // A connection that died without a word is replaced before its node counts as silent for long.
         options.silenceMilliseconds = Int64(times.silence * 4 / 5)
         peers = NodeConnections(endpoints: [:], eventLoopGroup: eventLoopGroup, options: options)
+        bulkPeers = NodeConnections(endpoints: [:], eventLoopGroup: eventLoopGroup, options: options)
+        self.times = times
     }
 
     /// Where the other nodes listen.
     func update(_ addresses: [String: NodeAddress]) {
-        peers.update(endpoints: addresses.mapValues { NodeEndpoint(host: $0.host, port: $0.port) })
+        let endpoints = addresses.mapValues { NodeEndpoint(host: $0.host, port: $0.port) }
+        for connections in [peers, bulkPeers] { connections.update(endpoints: endpoints) }
     }
 
-    func close() async { await peers.close() }
+    func close() async { for connections in [peers, bulkPeers] { await connections.close() } }
 
     // MARK: Surroundings
 
@@ -53,7 +58,8 @@ final class ServerSurroundings: Surroundings {
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        _ = peers.start(request, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
+        let connections = timeoutMilliseconds >= times.bulk ? bulkPeers : peers
+        _ = connections.start(request, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
     }
 
     func replace(
