@@ -48,6 +48,9 @@ package final class Recovery: Sendable {
         )
     }
 
+    /// About how much there is to read.
+    package var bytes: Int { manifest.files.count * configuration.segmentBytes }
+
     /// Reads one more file. Several threads may do so at once.
     /// - Returns: False = there was none left.
     package func loadNext(_ body: (LogRecord) -> Void) -> Bool {

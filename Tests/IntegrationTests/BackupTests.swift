@@ -54,6 +54,7 @@ extension ProcessTests {
             let running = try await RunningProcess(arguments).finish()
             #expect(running.exitCode == 2 && running.errors.contains("another process uses it"), "\(running)")
             try await source.stopAll(SIGTERM)
+            #expect(mkdir(directories[0] + "/lost+found", 0o700) == 0)
             let restored = try await RunningProcess(arguments).finish()
             #expect(restored.exitCode == 0, "\(restored)")
             try await expectAll(target)

@@ -176,5 +176,20 @@ extension ProcessTests {
             #expect(try await cluster.set("k", "v", "--durable").exitCode != 0)
             #expect(try await cluster.set("k", "v").exitCode == 0)
         }
+
+        @Test func oneCommandRecoversAllShardsThatWaitForANode() async throws {
+            let cluster = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]], keepsData: true)
+            try await cluster.waitReady()
+            #expect(try await cluster.set("k", "v", "--durable").exitCode == 0)
+            cluster.server("n2").signal(SIGTERM)
+            _ = try await cluster.server("n2").finish()
+            cluster.server("n1").signal(SIGKILL)
+            try cluster.start("n2")
+            try await eventually("the shards wait") { try await cluster.status().contains("shardkv recover") }
+            let words = ["recover", "--without", "n1", "--yes", "--shardmap", cluster.mapPath]
+            let done = try await RunningProcess(words, environment: cluster.environment).finish()
+            #expect(done.text.hasSuffix("shard 1 goes on without n1\nshard 2 goes on without n1\n"), "\(done)")
+            #expect(try await cluster.get("k", "--timeout", "20s").text == "v")
+        }
     }
 }

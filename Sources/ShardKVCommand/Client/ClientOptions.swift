@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import KVSharding
+import KVWire
 import Logging
 import ShardKV
 
@@ -83,6 +84,23 @@ struct ClientOptions: ParsableArguments {
         do throws(ShardKVError) { return try await client.fetchShardMap(timeout: plainTimeout) } catch {
             throw CommandFailure(error)
         }
+    }
+
+    /// As the first server says that answers; the client itself follows a file, which may say something else.
+    /// - Parameter nodes: those to ask; nil = all.
+    func mapInForce(
+        _ client: ShardKVClient,
+        at nodes: [String]? = nil
+    ) async throws(CommandFailure) -> (map: ShardMap, epoch: UInt64) {
+        var failure = CommandFailure("the shard map has no nodes")
+        let known = try await shardMap(of: client)
+        for node in nodes ?? known.nodeNames {
+            do throws(ShardKVError) {
+                let answer = try await client.send(GetShardMapRequest(), to: node, timeout: plainTimeout)
+                if let map = try? ShardMap(json: answer.json) { return (map, answer.epoch) }
+            } catch { failure = CommandFailure(error) }
+        }
+        throw failure
     }
 
     private func makeClient(

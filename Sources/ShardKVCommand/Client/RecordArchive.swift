@@ -23,7 +23,7 @@ struct RecordArchive {
             do {
                 let disk = try FileDisk(path: path, creates: false)
                 disks.append((path, disk))
-                for name in try disk.names() { bytes += try disk.open(name, room: nil).size() }
+                bytes += try Recovery(disk: disk, identity: nil).bytes
             } catch { throw CommandFailure("\(path): \(error)") }
         }
         self.disks = disks

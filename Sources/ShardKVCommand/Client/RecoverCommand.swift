@@ -19,11 +19,12 @@ struct RecoverCommand: AsyncParsableCommand {
             EXAMPLES
               shardkv status                             # tells which shard waits, and for which node
               shardkv recover --shard 3 --without n2
+              shardkv recover --without n2               # all shards that wait for n2
             """
     )
 
-    @Option(help: "The shard's number.")
-    var shard: Int
+    @Option(help: "The shard's number. (default: all shards that wait for the node)")
+    var shard: Int?
 
     @Option(help: "The node that will not come back with what it had.")
     var without: String
@@ -38,28 +39,40 @@ struct RecoverCommand: AsyncParsableCommand {
     @OptionGroup var options: ClientOptions
 
     func run() async throws {
-        let map = try await options.withClient { client throws(CommandFailure) in try await options.shardMap(of: client)
+        let status = try await options.withClient { client throws(CommandFailure) in
+            let map = try await options.shardMap(of: client)
+            let names = options.node.map { [$0] } ?? map.nodeNames.filter { $0 != without }
+            return await ClusterStatus.ask(client, map, nodes: names, timeout: options.plainTimeout)
         }
-        guard map.shards.contains(shard) else {
-            throw CommandFailure("there is no shard \(shard): the shard map has 1 to \(map.numShards)")
+        if let shard, !status.map.shards.contains(shard) {
+            throw CommandFailure("there is no shard \(shard): the shard map has 1 to \(status.map.numShards)")
         }
-        let servers = try await connect(to: map)
+        let answers = status.nodes.compactMap { try? $0.answer.get() }
+        let waiting = Set(answers.flatMap(\.shards).filter { $0.awaited.contains(without) }.map(\.shard)).sorted()
+        let etcd = answers.map(\.registry).first { $0.hasPrefix("etcd://") }
+        let servers = try await connect(to: status.map, registry: registry ?? etcd)
         defer { Task { await servers.close() } }
-        let names = options.node.map { [$0] } ?? map.nodeNames.filter { $0 != without }
-        let plan = try await ask(servers, names, isConfirmed: false)
-        guard let first = plan.first(where: \.answer.applies) else {
-            throw CommandFailure(plan.first?.answer.text ?? "no node of the shard map answers")
+        let names = status.nodes.filter { !$0.isSilent }.map(\.name)
+        var plans: [(shard: Int, nodes: [String])] = []
+        for shard in shard.map({ [$0] }) ?? waiting {
+            let plan = try await ask(servers, names, shard, isConfirmed: false)
+            guard let first = plan.first(where: \.answer.applies) else {
+                throw CommandFailure(plan.first?.answer.text ?? "no node of the shard map answers")
+            }
+            try StandardStream.output.write("\(first.answer.text)\n")
+            plans.append((shard, plan.filter(\.answer.applies).map(\.node)))
         }
-        try StandardStream.output.write("\(first.answer.text)\n")
+        if plans.isEmpty { throw CommandFailure("no node says that a shard waits for \(without): see shardkv status") }
         guard try isConfirmed() else { throw CommandFailure("nothing was changed") }
-        let done = try await ask(servers, plan.filter(\.answer.applies).map(\.node), isConfirmed: true)
-        guard done.contains(where: \.answer.applies) else {
-            throw CommandFailure("nothing was changed: see shardkv status")
+        for (shard, nodes) in plans {
+            guard try await ask(servers, nodes, shard, isConfirmed: true).contains(where: \.answer.applies) else {
+                throw CommandFailure("shard \(shard) was not changed: see shardkv status")
+            }
+            try StandardStream.output.write("shard \(shard) goes on without \(without)\n")
         }
-        try StandardStream.output.write("shard \(shard) goes on without \(without)\n")
     }
 
-    private func connect(to map: ShardMap) async throws(CommandFailure) -> NodeConnections {
+    private func connect(to map: ShardMap, registry: String?) async throws(CommandFailure) -> NodeConnections {
         guard let operatorOptions = try operatorOptions() else {
             return try await Self.connect(
                 to: map,
@@ -126,6 +139,7 @@ struct RecoverCommand: AsyncParsableCommand {
     private func ask(
         _ servers: NodeConnections,
         _ names: [String],
+        _ shard: Int,
         isConfirmed: Bool
     ) async throws(CommandFailure) -> [(node: String, answer: RecoverResponse)] {
         var answers: [(node: String, answer: RecoverResponse)] = []

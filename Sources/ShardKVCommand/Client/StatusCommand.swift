@@ -54,14 +54,25 @@ struct StatusCommand: AsyncParsableCommand {
                 status = await ask(client, client.shardMap ?? map)
                 status.differing = status.differing(since: first)
             }
+            if !status.obstacles.isEmpty { await noteOtherMap(client, status) }
             try StandardStream.output.write(json ? "\(status.json)\n" : status.text)
             if waitReady != nil {
                 if status.obstacles.isEmpty { return }
                 throw CommandFailure("not ready: \(status.obstacles.joined(separator: "; "))")
             }
+            if status.nodes.contains(where: \.isRefusal) { throw CommandFailure("refused: give a valid --token-file") }
             let silent = status.nodes.filter { if case .failure = $0.answer { true } else { false } }.map(\.name)
             if !silent.isEmpty { throw CommandFailure("no answer from \(silent.joined(separator: ", "))") }
         }
+    }
+
+    /// By an old file, nodes that were removed seem to be missing.
+    private func noteOtherMap(_ client: ShardKVClient, _ status: ClusterStatus) async {
+        guard let node = status.nodes.first(where: { !$0.isSilent }),
+            let inForce = try? await options.mapInForce(client, at: [node.name]).map,
+            !inForce.hasSamePlacement(as: status.map)
+        else { return }
+        StandardStream.note("warning: this is not the shard map in force; see shardkv status --nodes \(node.address)")
     }
 
     /// Longer than a write takes to reach all replicas.

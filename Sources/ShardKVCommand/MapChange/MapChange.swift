@@ -26,7 +26,7 @@ struct MapChange: ParsableArguments {
     /// - Parameter plan: makes them from the map in force.
     func run(_ plan: (ShardMap) throws(ShardMapError) -> [ShardMap]) async throws(CommandFailure) {
         try await options.withClient { client throws(CommandFailure) in
-            let current = try await mapInForce(client).map
+            let current = try await options.mapInForce(client).map
             let steps = try Self.steps(after: current, plan)
             guard let first = steps.first, let last = steps.last else { return }
             let status = await ClusterStatus.ask(client, current, timeout: options.plainTimeout)
@@ -61,20 +61,6 @@ struct MapChange: ParsableArguments {
         } catch { throw CommandFailure("the shard map in force can't be changed so: \(error.summary)") }
     }
 
-    /// As the first server says that answers; the client itself follows a file, which may say something else.
-    private func mapInForce(
-        _ client: ShardKVClient
-    ) async throws(CommandFailure) -> (map: ShardMap, epoch: UInt64) {
-        var failure = CommandFailure("the shard map has no nodes")
-        for node in try await options.shardMap(of: client).nodeNames {
-            do throws(ShardKVError) {
-                let answer = try await client.send(GetShardMapRequest(), to: node, timeout: options.plainTimeout)
-                if let map = try? ShardMap(json: answer.json) { return (map, answer.epoch) }
-            } catch { failure = CommandFailure(error) }
-        }
-        throw failure
-    }
-
     // MARK: Waiting
 
     /// Tells how far the copies are, and what else is missing each time that it changes.
@@ -94,7 +80,7 @@ struct MapChange: ParsableArguments {
             if now >= deadline || Task.isCancelled {
                 throw CommandFailure("not ready after --wait-ready: \(obstacles.joined(separator: "; "))")
             }
-            let faults = status.faults
+            let faults = status.faults + status.problems.filter { $0.contains("shardkv recover") }
             if faults != told { for fault in faults { StandardStream.note(fault.onOneLine) } }
             told = faults
             let text = transfer.progress(status)
@@ -108,7 +94,7 @@ struct MapChange: ParsableArguments {
 
     /// Why the map is not in force for all yet; nil = it is.
     private func unfinished(_ client: ShardKVClient, _ map: ShardMap, _ status: ClusterStatus) async -> [String]? {
-        guard let (inForce, epoch) = try? await mapInForce(client) else { return ["no server answers"] }
+        guard let (inForce, epoch) = try? await options.mapInForce(client) else { return ["no server answers"] }
         if !inForce.hasSameContent(as: map) { return ["the new shard map is not in force yet"] }
         let late = status.nodes.filter { node in
             guard let answer = try? node.answer.get() else { return false }

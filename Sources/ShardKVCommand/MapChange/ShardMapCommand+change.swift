@@ -26,7 +26,8 @@ extension ShardMapCommand {
         static let configuration = CommandConfiguration(
             abstract: "Give all shards of a node to a new one, and leave the old one out.",
             discussion: """
-                Start the new node while the command waits for it; stop the old one afterwards. It makes no difference whether the old one lives.
+                Start the new node while the command waits for it; stop the old one afterwards. \
+                If the old one is dead and alone had a shard, that shard waits for shardkv recover.
 
                 EXAMPLES
                   shardkv shardmap replace n2 n6 --address 10.0.0.6:9000

@@ -1,5 +1,5 @@
 /// Ends the command: one line on standard error, then the exit code.
-struct CommandFailure: Error {
+struct CommandFailure: Error, CustomStringConvertible {
     /// 0 = done, 1 = not found (or, from `stress`, a wrong answer), 2 and above = an error.
     let exitCode: Int32
     /// Without the leading `error:`; empty = say nothing.
@@ -14,6 +14,8 @@ struct CommandFailure: Error {
 
     /// Who reads the output has seen enough, as `head` has: no error.
     static let readerLeft = CommandFailure("", exitCode: 0)
+
+    var description: String { message }
 
     /// What standard error shows: one line, whatever a peer put into its message.
     var line: String { "error: \(message.onOneLine)" }

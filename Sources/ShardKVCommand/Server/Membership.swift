@@ -48,7 +48,7 @@ struct Membership {
                 return identity
             }
             guard let shardCount else {
-                throw RegistryError(.unusable, "the cluster is new, and there is no valid shard map to begin with")
+                throw RegistryError(.unusable, "\(registry.location) has no cluster: give the servers' --registry")
             }
             let identity = ClusterIdentity(shardCount: shardCount, fileSecret: fileSecret)
             _ = try await registry.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
