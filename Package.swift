@@ -66,9 +66,16 @@ let package = Package(
         ),
         .target(name: "KVClient", dependencies: ["KVCore", "KVWire", "KVSharding"], swiftSettings: settings),
         .target(
+            name: "KVServer",
+            dependencies: [
+                "KVCore", "KVWire", "KVSecurity", "CLinux", .product(name: "Logging", package: "swift-log"),
+            ],
+            swiftSettings: settings
+        ),
+        .target(
             name: "KVTransport",
             dependencies: [
-                "KVCore", "KVWire", "KVSecurity", "CLinux",
+                "KVCore", "KVWire", "KVSecurity",
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "Logging", package: "swift-log"),
@@ -93,7 +100,7 @@ let package = Package(
         .target(
             name: "KVGRPC",
             dependencies: [
-                "CLinux", "CNghttp2", "KVCore", "KVWire", "KVSecurity", "KVSharding", "KVClient", "KVTransport",
+                "CLinux", "CNghttp2", "KVCore", "KVWire", "KVSecurity", "KVSharding", "KVClient", "KVServer",
                 "ShardKV",
                 .product(name: "Logging", package: "swift-log"),
             ],
@@ -105,8 +112,7 @@ let package = Package(
             name: "ShardKVCommand",
             dependencies: [
                 "CEdit", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVLog",
-                "KVService",
-                "KVClient", "KVTransport", "KVGRPC", "ShardKV",
+                "KVService", "KVServer", "KVClient", "KVTransport", "KVGRPC", "ShardKV",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
                 .product(name: "Logging", package: "swift-log"),
@@ -268,7 +274,7 @@ let package = Package(
         .testTarget(
             name: "KVTransportTests",
             dependencies: [
-                "KVCore", "KVWire", "KVSecurity", "KVTransport", "TestCertificates",
+                "KVCore", "KVWire", "KVSecurity", "KVServer", "KVTransport", "TestCertificates",
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "Logging", package: "swift-log"),
@@ -278,7 +284,7 @@ let package = Package(
         .testTarget(
             name: "KVGRPCTests",
             dependencies: [
-                "CNghttp2", "KVCore", "KVGRPC", "KVSecurity", "KVSharding", "KVTransport", "KVWire", "TestCertificates",
+                "CNghttp2", "KVCore", "KVGRPC", "KVSecurity", "KVSharding", "KVServer", "KVWire", "TestCertificates",
                 .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: settings

@@ -1,4 +1,8 @@
-package import Glibc
+#if canImport(Glibc)
+    package import Glibc
+#else
+    package import Darwin
+#endif
 
 /// Equal as long as a path leads to the same file in the same state, as far as the file system's clock can tell.
 package struct FileIdentity: Sendable, Equatable {
@@ -19,8 +23,13 @@ package struct FileIdentity: Sendable, Equatable {
         device = UInt64(status.st_dev)
         inode = UInt64(status.st_ino)
         size = Int64(status.st_size)
-        modifiedSeconds = Int64(status.st_mtim.tv_sec)
-        modifiedNanoseconds = Int64(status.st_mtim.tv_nsec)
+        #if canImport(Glibc)
+            let modified = status.st_mtim
+        #else
+            let modified = status.st_mtimespec
+        #endif
+        modifiedSeconds = Int64(modified.tv_sec)
+        modifiedNanoseconds = Int64(modified.tv_nsec)
     }
 
     /// Milliseconds since 1970; 0 for a time before.

@@ -1,4 +1,4 @@
-internal import KVTransport
+internal import KVServer
 internal import KVWire
 
 /// One call, which is one HTTP/2 stream: from its headers to its trailers. Owned by its connection.

@@ -1,7 +1,7 @@
 internal import CLinux
 internal import Glibc
 internal import KVSecurity
-internal import KVTransport
+internal import KVServer
 internal import KVWire
 
 /// One client: its socket, what that did not take yet, and the protocol's state.

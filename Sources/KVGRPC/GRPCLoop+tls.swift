@@ -1,5 +1,5 @@
 internal import KVSecurity
-internal import KVTransport
+internal import KVServer
 internal import KVWire
 internal import Logging
 

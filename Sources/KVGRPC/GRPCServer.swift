@@ -1,6 +1,6 @@
 internal import Glibc
 internal import KVCore
-package import KVTransport
+package import KVServer
 package import KVWire
 package import Logging
 internal import Synchronization

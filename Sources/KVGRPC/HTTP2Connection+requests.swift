@@ -1,6 +1,6 @@
 internal import CNghttp2
 internal import Glibc
-internal import KVTransport
+internal import KVServer
 internal import KVWire
 
 /// What the session finds in the bytes that arrive.

@@ -1,5 +1,5 @@
 internal import CNghttp2
-internal import KVTransport
+internal import KVServer
 internal import KVWire
 
 /// What the session sends for calls.

@@ -1,5 +1,5 @@
 internal import CNghttp2
-internal import KVTransport
+internal import KVServer
 internal import KVWire
 
 /// The server's side of one HTTP/2 connection without I/O: bytes in → calls → bytes out. Owned by one thread.

@@ -1,6 +1,6 @@
 internal import CLinux
 internal import Glibc
-internal import KVTransport
+internal import KVServer
 internal import KVWire
 internal import Synchronization
 

@@ -1,5 +1,10 @@
-import Glibc
 package import KVCore
+
+#if canImport(Glibc)
+    import Glibc
+#else
+    import Darwin
+#endif
 
 extension ShardMap {
     /// Reads a map once, from a file or, for `-`, from standard input. Every fault names the file.

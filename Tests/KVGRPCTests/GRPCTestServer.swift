@@ -1,6 +1,6 @@
 import Foundation
 import KVCore
-import KVTransport
+import KVServer
 import KVWire
 import Logging
 import Synchronization

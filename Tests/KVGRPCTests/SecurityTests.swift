@@ -1,5 +1,5 @@
 import KVSecurity
-import KVTransport
+import KVServer
 import KVWire
 import TestCertificates
 import Testing

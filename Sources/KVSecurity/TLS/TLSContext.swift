@@ -1,5 +1,10 @@
 internal import COpenSSL
-internal import Glibc
+
+#if canImport(Glibc)
+    internal import Glibc
+#else
+    internal import Darwin
+#endif
 
 /// The PEM files behind one side's TLS.
 package struct TLSFiles: Sendable, Hashable {

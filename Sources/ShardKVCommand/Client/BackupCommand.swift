@@ -2,7 +2,7 @@ import ArgumentParser
 import KVCore
 import KVLog
 import KVSharding
-import KVTransport
+import KVServer
 import KVWire
 import ShardKV
 

@@ -1,7 +1,7 @@
 import KVCore
 import KVLog
 import KVStorage
-import KVTransport
+import KVServer
 
 /// The live records of some data directories and backups, the newest of each key.
 struct RecordArchive {

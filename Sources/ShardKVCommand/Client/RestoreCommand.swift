@@ -1,6 +1,6 @@
 import ArgumentParser
 import KVLog
-import KVTransport
+import KVServer
 import ShardKV
 
 struct RestoreCommand: AsyncParsableCommand {

@@ -1,7 +1,7 @@
 import KVLog
 import KVService
 import KVStorage
-import KVTransport
+import KVServer
 import Logging
 import NIOPosix
 

@@ -4,6 +4,7 @@ import KVGRPC
 import KVRegistry
 import KVService
 import KVSharding
+import KVServer
 import KVTransport
 import Logging
 import ShardKV

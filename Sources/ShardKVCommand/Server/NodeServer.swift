@@ -4,6 +4,7 @@ import KVRegistry
 import KVService
 import KVSharding
 import KVStorage
+import KVServer
 import KVTransport
 import KVWire
 import Logging

@@ -1,5 +1,5 @@
 import KVSecurity
-import KVTransport
+import KVServer
 import Logging
 import Synchronization
 

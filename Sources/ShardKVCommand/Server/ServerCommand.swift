@@ -1,7 +1,7 @@
 public import ArgumentParser
 import KVCore
 public import KVService
-import KVTransport
+import KVServer
 public import Logging
 import ServiceLifecycle
 import UnixSignals

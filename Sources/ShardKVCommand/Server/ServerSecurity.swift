@@ -1,5 +1,5 @@
 import KVSecurity
-import KVTransport
+import KVServer
 
 /// What a server does about security, once its files are read.
 struct ServerSecurity: Sendable {

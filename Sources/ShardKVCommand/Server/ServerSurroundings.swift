@@ -2,6 +2,7 @@ import KVRegistry
 import KVSecurity
 import KVService
 import KVSharding
+import KVServer
 import KVTransport
 import KVWire
 import NIOCore

@@ -5,7 +5,7 @@ import Logging
 import Synchronization
 import Testing
 
-@testable import KVTransport
+@testable import KVServer
 
 /// Answers that are not ready when their requests' batch is over.
 struct LateAnswerTests {

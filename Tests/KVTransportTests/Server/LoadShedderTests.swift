@@ -1,6 +1,6 @@
 import Testing
 
-@testable import KVTransport
+@testable import KVServer
 
 /// When a loop refuses requests, on a clock that the test turns.
 @Suite struct LoadShedderTests {

@@ -4,7 +4,7 @@ import KVWire
 import Synchronization
 import Testing
 
-@testable import KVTransport
+@testable import KVServer
 
 /// Clients that are broken, hostile or slow: the server stays up, its memory bounded, and serves the others.
 struct ServerAbuseTests {

@@ -5,7 +5,7 @@ import Logging
 import Synchronization
 import Testing
 
-@testable import KVTransport
+@testable import KVServer
 
 /// What a server takes for now while it is short of time.
 struct ServerClockTests {

@@ -4,7 +4,7 @@ import KVWire
 import Logging
 import Testing
 
-@testable import KVTransport
+@testable import KVServer
 
 /// Where a server listens, and how it ends.
 struct ServerLifeTests {

@@ -4,7 +4,7 @@ import KVWire
 import Synchronization
 import Testing
 
-@testable import KVTransport
+@testable import KVServer
 
 /// Requests and replies over real sockets.
 struct ServerRequestTests {

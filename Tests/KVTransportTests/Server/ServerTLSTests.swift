@@ -7,6 +7,7 @@ import Synchronization
 import TestCertificates
 import Testing
 
+@testable import KVServer
 @testable import KVTransport
 
 @Suite(.serialized)

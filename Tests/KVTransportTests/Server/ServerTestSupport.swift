@@ -5,7 +5,7 @@ import Logging
 import Synchronization
 import Testing
 
-@testable import KVTransport
+@testable import KVServer
 
 /// Answers a Get with its key as the value, or, where the key is `big` and a number, with so many bytes; a Set with
 /// nothing; a Delete when it is told to. Takes anybody for a member who asks to be one.

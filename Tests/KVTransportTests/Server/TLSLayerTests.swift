@@ -3,7 +3,7 @@ import KVSecurity
 import TestCertificates
 import Testing
 
-@testable import KVTransport
+@testable import KVServer
 
 struct TLSLayerTests {
     /// A client at the other end of a socket that takes as little as it likes.
