@@ -66,6 +66,7 @@ WRONG_TYPES: list[Call] = [
     *with_option(CALLS, "timeout", "1", b"1", True, [1], datetime.timedelta(1), 1j),
     *with_option(named("set", "delete"), "durable", None, "false", 1),
     *with_option(WITH_TTL, "ttl", "1", b"1", True, [1], datetime.timedelta(1), 1j),
+    *with_option(WITH_VERSION, "if_version", None),
     *with_option(WITH_VERSION, "if_version", 5, (1, 2), "0" * 32, True, Version("1", 2), Version(1.5, 2)),  # type: ignore[arg-type]
 ]
 WRONG_VALUES: list[Call] = [
@@ -182,6 +183,17 @@ def test_what_a_client_is_made_of(arguments: dict[str, Any], kind: type[Exceptio
 def test_options(options: dict[str, Any], kind: type[Exception]) -> None:
     with pytest.raises(kind, match=next(iter(options))):
         Options(**options)
+
+
+async def test_who_did_not_get_a_lock_cannot_break_it(cluster: FakeCluster) -> None:
+    async with cluster, cluster.client() as client:
+        await client.set_if_absent("lock", "owner")
+        token: Any = await client.set_if_absent("lock", "other")
+        with pytest.raises(TypeError, match="leave if_version out"):
+            await client.set("lock", "other", if_version=token)
+        with pytest.raises(TypeError, match="leave if_version out"):
+            await client.delete("lock", if_version=token)
+        assert await client.get("lock") == b"owner"
 
 
 async def test_endless_options(cluster: FakeCluster) -> None:

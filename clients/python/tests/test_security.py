@@ -84,6 +84,11 @@ def test_the_shell_takes_both_from_the_environment(secure: SecureCluster) -> Non
     assert secure.shell([sys.executable, "-m", "shardkv"], b"set color blue\nget color\n") == b"OK\nblue\n"
 
 
+def test_whitespace_around_a_token_is_removed() -> None:
+    assert Options(token=" \tshardkv_7\r\n").token == "shardkv_7"
+    assert Options().token is None
+
+
 def test_a_token_is_not_printed() -> None:
     assert "shardkv_7" not in repr(Options(token="shardkv_7"))
 

@@ -48,7 +48,7 @@ def _options(arguments: argparse.Namespace) -> Options:
     authority = arguments.tls_ca or os.environ.get("SHARDKV_TLS_CA")
     token = os.environ.get("SHARDKV_TOKEN")
     if arguments.token_file:
-        token = Path(arguments.token_file).read_text().strip()
+        token = Path(arguments.token_file).read_text()
     return Options(
         hedge_after=arguments.hedge_after,
         tls=ssl.create_default_context(cafile=authority) if authority else None,

@@ -9,6 +9,7 @@ import math
 import operator
 import warnings
 from collections.abc import Iterable, Mapping, Sequence
+from enum import Enum
 from typing import Any, SupportsIndex
 
 from .consistency import Consistency
@@ -22,6 +23,15 @@ LONGEST_SECONDS = (2**32 - 1) / 1000
 MAX_TTL_MS = 2**63 - 1
 MAX_BYTES = 1 << 30
 """What no server takes; most take less, and say so."""
+
+
+class Omitted(Enum):
+    """The default of an argument for which None would be a mistake."""
+
+    OMITTED = "omitted"
+
+
+OMITTED = Omitted.OMITTED
 
 
 def data(what: str, value: object) -> bytes:
@@ -132,9 +142,14 @@ def flag(what: str, value: object) -> bool:
 
 
 def if_version(version: object) -> Version | None:
-    """A condition."""
-    if version is None:
+    """A condition. None is refused: a write whose condition failed returns it, so it must not mean "in any case"."""
+    if version is OMITTED:
         return None
+    if version is None:
+        raise TypeError(
+            "if_version must be a Version, not None; check whether the write that returned it has happened, "
+            "or leave if_version out to write without a condition"
+        )
     if not isinstance(version, Version):
         raise TypeError(f"if_version must be a Version, not {type(version).__name__}; Version.parse reads its text")
     if version == NO_VERSION:

@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import Any, NoReturn, TypeVar
 
 from . import arguments, forks
-from .arguments import Key, Value, ignore_level
+from .arguments import OMITTED, Key, Omitted, Value, ignore_level
 from .client import AsyncClient, Entry, Level
 from .errors import ClientClosedError
 from .loop_thread import LoopThread, refuse_at_the_end
@@ -99,7 +99,7 @@ class Client:
         value: Value,
         *,
         ttl: float | None = None,
-        if_version: Version | None = None,
+        if_version: Version | Omitted = OMITTED,
         durable: bool = False,
         consistency: Level = None,
         timeout: float | None = None,
@@ -107,7 +107,7 @@ class Client:
         """Stores a value on all replicas, for `ttl` seconds; None = until it is replaced or deleted.
 
         With `if_version` only if nobody has written the key since. Returns the new entry's version; None = another
-        version is in place, or none, and nothing has changed.
+        version is in place, or none, and nothing has changed. `if_version=None` raises TypeError.
         """
         ignore_level(consistency)
         work = self._client.set(key, value, ttl=ttl, if_version=if_version, durable=durable, timeout=timeout)
@@ -131,14 +131,14 @@ class Client:
         self,
         key: Key,
         *,
-        if_version: Version | None = None,
+        if_version: Version | Omitted = OMITTED,
         durable: bool = False,
         consistency: Level = None,
         timeout: float | None = None,
     ) -> bool:
         """Removes a key; it need not be there. With `if_version` only if nobody has written the key since.
 
-        Returns whether it happened: False = another version is in place, or none.
+        Returns whether it happened: False = another version is in place, or none. `if_version=None` raises TypeError.
         """
         ignore_level(consistency)
         work = self._client.delete(key, if_version=if_version, durable=durable, timeout=timeout)

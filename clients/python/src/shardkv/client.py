@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import NoReturn
 
 from . import arguments, kv_pb2
-from .arguments import Key, Value
+from .arguments import OMITTED, Key, Omitted, Value
 from .calls import change, change_each, compare_and_set, increment, read, read_each
 from .consistency import Consistency
 from .errors import InvalidArgumentError
@@ -107,7 +107,7 @@ class AsyncClient:
         value: Value,
         *,
         ttl: float | None = None,
-        if_version: Version | None = None,
+        if_version: Version | Omitted = OMITTED,
         durable: bool = False,
         consistency: Level = None,
         timeout: float | None = None,
@@ -115,7 +115,7 @@ class AsyncClient:
         """Stores a value on all replicas, for `ttl` seconds; None = until it is replaced or deleted.
 
         With `if_version` only if nobody has written the key since. Returns the new entry's version; None = another
-        version is in place, or none, and nothing has changed.
+        version is in place, or none, and nothing has changed. `if_version=None` raises TypeError.
 
         With `durable` it returns when the value is on the disks of all replicas; the servers need a data directory.
         """
@@ -149,14 +149,14 @@ class AsyncClient:
         self,
         key: Key,
         *,
-        if_version: Version | None = None,
+        if_version: Version | Omitted = OMITTED,
         durable: bool = False,
         consistency: Level = None,
         timeout: float | None = None,
     ) -> bool:
         """Removes a key; it need not be there. With `if_version` only if nobody has written the key since.
 
-        Returns whether it happened: False = another version is in place, or none.
+        Returns whether it happened: False = another version is in place, or none. `if_version=None` raises TypeError.
         """
         arguments.ignore_level(consistency)
         request = Write(

@@ -32,7 +32,7 @@ class Options:
     tls_server_name: str | None = None
     """The name in the servers' certificates, if it is not the host by which each is reached."""
     token: str | None = field(default=None, repr=False)
-    """What the client shows to servers that want it; see `shardkv token`."""
+    """What the client shows to servers that want it; see `shardkv token`. Whitespace around it is removed."""
 
     def __post_init__(self) -> None:
         """Raises TypeError and InvalidArgumentError."""
@@ -41,6 +41,8 @@ class Options:
         for name in ("tls_server_name", "token"):
             if not isinstance(getattr(self, name), str | None):
                 raise TypeError(f"{name} must be a str, not {type(getattr(self, name)).__name__}")
+        if self.token is not None:
+            object.__setattr__(self, "token", self.token.strip())
         for name in ("timeout", "attempt_timeout", "connect_timeout", "hedge_after"):
             value = getattr(self, name)
             if name == "hedge_after" and value is None:
