@@ -65,7 +65,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         if let outcome { return .end(outcome) }
         if context.now >= deadline { return .end(.failure(failure(.noAnswer))) }
         follow(context.route)
-        let isWaiting = candidates.contains(where: \.isUnderWay)
+        let isWaiting = candidates.contains { $0.isUnderWay }
         if isWaiting, context.now < moreAt { return .wait(until: moreAt) }
         guard let index = due(at: context.now) else {
             if let soonest = candidates.filter({ !$0.isUnderWay }).compactMap({ $0.askAt }).min(), soonest < deadline {

@@ -18,6 +18,13 @@ package struct Contents: Sendable {
         return Int(pow(Double.random(in: 0..<1, using: &random), skew) * Double(keyCount))
     }
 
+    /// What a history keeps of a value: its name and its size. A value with other bytes stays as it is.
+    package static func summary(of value: [UInt8]) -> [UInt8] {
+        guard let end = value.firstIndex(of: 0) else { return value }
+        let isPadded = value[end...].withUnsafeBytes { memcmp($0.baseAddress!, $0.baseAddress! + 1, $0.count - 1) == 0 }
+        return isPadded ? Array(value[..<end]) + Array("/\(value.count)".utf8) : value
+    }
+
     /// A value of this name, which makes it unlike all others.
     package func value(_ name: String, _ random: inout SeededRandom) -> [UInt8] {
         let name = Array(name.utf8)

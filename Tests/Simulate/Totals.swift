@@ -37,7 +37,11 @@ struct Totals {
     var columns: [(column: String, cell: String)] {
         [("histories", "\(histories)"), ("simulated hours", "\(milliseconds / 3_600_000)")]
             + ["operations", "unknown writes", "views"].map { ($0, "\(counts[$0] ?? 0)") }
-            + [("faults", "\(faults.values.reduce(0, +))"), ("violations", "\(bad)")]
+            + [
+                ("faults", "\(faults.values.reduce(0, +))"),
+                ("power cuts of all", "\(faults["power cut of all"] ?? 0)"),
+                ("longest without a Set, ms", "\(gaps["no Set"] ?? 0)"), ("violations", "\(bad)"),
+            ]
     }
 
     private static func list<Number: BinaryInteger>(_ counts: [String: Number]) -> String {

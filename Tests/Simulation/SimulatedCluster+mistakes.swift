@@ -18,6 +18,7 @@ extension SimulatedCluster {
         guard let first = twins.removeValue(forKey: name)?.process else { return }
         log("process \(first.number) of \(name) ends")
         first.disconnect()
+        first.forgetWaiting()
         ends[first.number] = instant()
     }
 

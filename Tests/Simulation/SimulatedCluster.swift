@@ -119,6 +119,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     package func stop() {
         agenda = Agenda()
         network = Network()
+        for process in processes.values { process.forgetWaiting() }
         processes = [:]
         twins = [:]
     }
@@ -246,6 +247,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         log("\(name) crashes\(isDark ? " with its machine" : "")")
         noteLoss(of: process)
         if isDark { darkMachines.insert(name) } else { process.disconnect() }
+        process.forgetWaiting()
         ended.insert(process.number)
         ends[process.number] = instant()
         if let lost = registry.lost, !processes.values.contains(where: { lost.witnesses.contains($0.number) }) {

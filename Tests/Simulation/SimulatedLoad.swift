@@ -72,7 +72,7 @@ final class SimulatedLoad {
             if !response.wasFound && isDelete { return done() }
             let condition =
                 response.wasFound ? WriteCondition(version: response.version) : WriteCondition(isAbsent: true)
-            let expected = response.wasFound ? Operation.Condition.value(response.value) : .absent
+            let expected = response.wasFound ? Operation.Condition.value(Contents.summary(of: response.value)) : .absent
             write(client, name, key, isDelete, life, condition, expected, done)
         }
     }
@@ -86,7 +86,7 @@ final class SimulatedLoad {
             if let response {
                 counts.readGap = max(counts.readGap, cluster.awake - counts.lastRead)
                 counts.lastRead = cluster.awake
-                let value = response.wasFound ? response.value : nil
+                let value = response.wasFound ? Contents.summary(of: response.value) : nil
                 if let value { values[response.version] = value }
                 record(name, key, .read(value), begin)
             } else {
@@ -120,6 +120,7 @@ final class SimulatedLoad {
         client.write(request, isDelete: isDelete, timeoutMilliseconds: callMilliseconds) { [self] end in
             underWay -= 1
             counts.writes += 1
+            let value = Contents.summary(of: value)
             let action = Operation.Action.write(isDelete ? nil : value, expected)
             switch end {
             case .done(let version):

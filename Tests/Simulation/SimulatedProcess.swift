@@ -150,6 +150,12 @@ package final class SimulatedProcess {
         calls = [:]
     }
 
+    /// What waits refers to the whole cluster, and would keep it in memory.
+    func forgetWaiting() {
+        (backlog, calls) = ([], [:])
+        answers.forget()
+    }
+
     /// Runs `body` at once, or when the process goes on.
     func whenAwake(_ body: @escaping () -> Void) {
         if isHung { backlog.append(body) } else { body() }
@@ -180,6 +186,8 @@ private final class Answers: LateAnswers {
         let entry = Waiting(take: take)
         waiting.withLock { $0[request] = entry }
     }
+
+    func forget() { waiting.withLock { $0 = [:] } }
 
     func send(_ answers: [LateAnswer]) { for answer in answers { take(answer.frame) } }
 

@@ -13,7 +13,9 @@ extension ReplicationCoordinator {
             else { return }
             learn(shard, view, revision: entry.revision)
         case "node" where parts.count == 2:
-            guard let registration = NodeRegistration(json: entry.value) else { return }
+            guard entry.revision > registrations[String(parts[1])]?.incarnation ?? 0,
+                let registration = NodeRegistration(json: entry.value)
+            else { return }
             take(registration, of: String(parts[1]), incarnation: entry.revision)
         case "map":
             guard entry.revision > epoch, let next = try? ShardMap(json: entry.value),
@@ -28,7 +30,6 @@ extension ReplicationCoordinator {
     }
 
     private mutating func take(_ registration: NodeRegistration, of name: String, incarnation number: UInt64) {
-        guard number > registrations[name]?.incarnation ?? 0 else { return }
         registrations[name] = Registration(node: registration, incarnation: number)
         if name == node {
             if registration.process == process { incarnation = number } else if incarnation > 0 { isReplaced = true }
