@@ -30,6 +30,8 @@ final class NodeLog: Sendable {
         var waiting: [Waiting] = []
         var barriers: [Barrier] = []
         var flushCount = 0
+        /// A write has asked for the next flush.
+        var isFlushWanted = false
         /// What the disk held, by shard, until the shard's view says what becomes of it.
         var found: [Int: ShardStore]
         /// Shards of which it held something that is not here any more.
@@ -86,7 +88,8 @@ final class NodeLog: Sendable {
     ) {
         let wakeUp = state.withLock { state in
             state.waiting.append(Waiting(appender: appender, ordinal: ordinal, completion: completion))
-            return state.wakeUp
+            defer { state.isFlushWanted = true }
+            return state.isFlushWanted ? nil : state.wakeUp
         }
         wakeUp?()
     }
@@ -114,6 +117,7 @@ final class NodeLog: Sendable {
     func flush(now: UInt64) {
         let number = state.withLock { state in
             state.flushCount += 1
+            state.isFlushWanted = false
             return state.flushCount
         }
         let isFlushed = records.flush(now: now)

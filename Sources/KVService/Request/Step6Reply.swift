@@ -152,6 +152,7 @@ extension NodeHandler {
         guard let log = node.log else { return .noDisk(shard: shard) }
         let state = log.records.state
         if !(kind == .live ? state.takesLiveRecords : state.takesTombstones) { return .diskFails }
+        if node.table.readsUntil(shard) == ShardTable.alone { return nil }
         return node.publication(of: shard)?.withoutDisk.isEmpty == false ? .noDisk(shard: shard) : nil
     }
 

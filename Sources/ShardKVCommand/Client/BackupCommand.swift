@@ -66,6 +66,8 @@ struct BackupCommand: AsyncParsableCommand {
 
 /// Writes records as a node's log does.
 private final class BackupWriter {
+    private static let flushBytes = 4 << 20
+
     private let disk: FileDisk
     private let log: RecordLog
     private let appender: LogAppender
@@ -100,6 +102,10 @@ private final class BackupWriter {
             }
         }
         count += records.count
+        if log.backlog(now: 0).bytes >= Self.flushBytes { try flush() }
+    }
+
+    private func flush() throws(CommandFailure) {
         if !log.flush(now: 0) || log.state != .healthy {
             hasFailed = true
             throw CommandFailure("the backup is not complete: \(log.state.reason ?? "the disk fails")")
@@ -107,6 +113,7 @@ private final class BackupWriter {
     }
 
     func finish() throws(CommandFailure) {
+        try flush()
         do { try log.close() } catch { throw CommandFailure("the backup is not complete: \(error)") }
         log.giveBackRoom()
     }
