@@ -1,13 +1,18 @@
 #!/usr/bin/env bash
 # Load and faults on real server processes, and a check of everything that their clients saw.
 #
-#   scripts/chaos.sh [--seconds N] [--seed S] [--histories K] [--result PAGE] [--output DIRECTORY] [--unsafe-off RULE]
+#   scripts/chaos.sh [--etcd] [--disks] [--seconds N] [--seed S] [--histories K] [--jobs J] [--result PAGE]
+#                    [--output DIRECTORY]
 #
 # Starts the servers of a small cluster, with a proxy before each, and 20 callers of the Swift client that get, set,
 # delete, compare and set, and increment. For N seconds it kills, ends, stops and restarts servers, cuts and slows the
-# ways between them, and changes the shard map. Then every node has to serve again, and the whole history has to be
-# linearizable (docs/testing.md). K histories follow each other, with the seeds from S on. The seed decides what is
-# done, and when.
+# ways between them, moves their clocks, and changes the shard map. Then every node has to serve again, and the whole
+# history has to be linearizable (docs/testing.md). It makes K histories, J at a time, with the seeds from S on. The
+# seed decides what is done, and when.
+#
+# --etcd   The registry is a real etcd, which is stopped, killed and compacted.
+# --disks  All writes are durable. Disks fill up, and power cuts drop what was not flushed: one of all nodes for every
+#          3 seconds, and at least two. With --not-durable the check has to find lost writes.
 #
 # The last line has the counts of operations, faults and violations. Exits 1 if there are any violations; then schedule,
 # history and logs are in DIRECTORY (chaos-failures), and a line says how to run it again. --result adds a line to a
@@ -22,8 +27,8 @@ root=$(cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.." && pwd)
 # shellcheck source=scripts/requirements.sh
 source "$root/scripts/requirements.sh"
 help_if_asked "$@"
-# shellcheck disable=SC2119
-install_missing
+install_missing cc:gcc
+case " $* " in *" --etcd "*) (cd "$root" && provide_etcd) ;; esac
 
 build=(swift build --package-path "$root" -c release)
 "${build[@]}" --product Chaos >&2

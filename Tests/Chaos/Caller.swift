@@ -6,6 +6,8 @@ internal import ShardKV
 struct Caller {
     let store: RecordingStore
     let contents: Contents
+    /// Some Sets go to a new key, which only the check at the end reads. No later write can hide their loss.
+    var writesNewKeys = false
     var random: SeededRandom
     private var lastValue = 0
 
@@ -16,8 +18,8 @@ struct Caller {
     }
 
     /// - Parameter pause: the longest between two calls, in milliseconds.
-    mutating func call(until end: ContinuousClock.Instant, pause: Int) async {
-        while ContinuousClock.now < end {
+    mutating func call(pause: Int) async {
+        while store.recorder.load.end == Span.never {
             // The history tells what failed.
             do throws(ShardKVError) { try await call() } catch {}
             try? await Task.sleep(for: .milliseconds(random.number(0...pause)))
@@ -25,6 +27,11 @@ struct Caller {
     }
 
     private mutating func call() async throws(ShardKVError) {
+        if writesNewKeys, random.chance(0.1) {
+            let value = value()
+            try await store.set("once.\(store.caller).\(lastValue)", value)
+            return
+        }
         let number = contents.key(&random)
         // One key in four is a number that callers add to.
         if number % 4 == 3 { return try await count("number\(number)") }

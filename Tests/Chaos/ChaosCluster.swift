@@ -3,6 +3,7 @@ internal import KVHistory
 internal import KVRegistry
 internal import KVSharding
 internal import NIOCore
+internal import Synchronization
 
 /// The processes of a run, the ways between them, and the shard map that they follow: what faults are done to.
 final class ChaosCluster: Sendable {
@@ -10,88 +11,110 @@ final class ChaosCluster: Sendable {
     let losses: LossWatch
     let mapPath: String
     let addresses: [String: NodeAddress]
+    let etcd: EtcdProcess?
+    private let published = Mutex(1)
     private let binary: String
-    private let statusErrors: URL
+    private let statusLog: URL
     private let proxies: [String: Proxy]
     private let servers: [String: ServerProcess]
     private let recorder: Recorder
 
     init(
         _ scenario: Scenario,
-        binary: String,
-        serverOptions: [String],
+        _ setup: Setup,
         directory: URL,
         recorder: Recorder,
         on group: any EventLoopGroup
     ) async throws {
         self.scenario = scenario
-        self.binary = binary
+        binary = setup.binary
         self.recorder = recorder
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
         var proxies: [String: Proxy] = [:]
         for node in scenario.nodes { proxies[node] = try await Proxy(on: group) }
         self.proxies = proxies
         addresses = proxies.mapValues { NodeAddress(host: "127.0.0.1", port: $0.port) }
-        servers = Dictionary(
-            uniqueKeysWithValues: scenario.nodes.map {
-                ($0, ServerProcess(node: $0, binary: binary, directory: directory, options: serverOptions))
+        let mode = scenario.mode
+        etcd = mode.hasEtcd ? try await EtcdProcess(binary: setup.etcdBinary, directory: directory) : nil
+        let registry = etcd?.location ?? directory.appendingPathComponent("registry").path
+        servers = try Dictionary(
+            uniqueKeysWithValues: proxies.map {
+                ($0, try ServerProcess(node: $0, setup, mode, registry: registry, proxy: $1, directory: directory))
             }
         )
-        statusErrors = directory.appendingPathComponent("status.txt")
+        statusLog = directory.appendingPathComponent("status.txt")
         mapPath = directory.appendingPathComponent("map.json").path
-        let registry = try openRegistry(directory.appendingPathComponent("registry").path)
-        losses = LossWatch(registry, recorder)
+        losses = LossWatch(try openRegistry(registry), recorder, hasDisks: mode.hasDisks)
         try publish(1)
     }
 
     /// Nodes whose process ended by itself.
     var died: [String] { servers.values.filter(\.hasDied).map(\.node).sorted() }
 
+    func server(_ node: String) -> ServerProcess { servers[node]! }
+
+    func proxy(_ node: String) -> Proxy { proxies[node]! }
+
     func start(_ nodes: [String]) async throws {
         try await withThrowingTaskGroup { group in
-            for node in nodes {
-                group.addTask { [self] in proxies[node]!.lead(to: try await servers[node]!.start()) }
-            }
+            for node in nodes { group.addTask { try await self.server(node).start() } }
             try await group.waitForAll()
         }
     }
 
-    func end(_ node: String, with signal: Int32 = SIGKILL) async {
-        await servers[node]!.end(with: signal)
-        losses.ended(node)
+    /// All at once.
+    func end(_ nodes: [String], with signal: Int32 = SIGKILL) async {
+        let begin = recorder.now
+        for node in nodes {
+            losses.ended(node)
+            server(node).beginToEnd(with: signal)
+        }
+        for node in nodes { await server(node).waitForEnd() }
+        recorder.add(crash: Span(begin, recorder.now))
     }
 
-    func signal(_ node: String, _ number: Int32) { servers[node]!.signal(number) }
-
-    func begin(_ trouble: Proxy.Trouble, at node: String) { proxies[node]!.begin(trouble) }
-
-    func mend(_ node: String, resets: Bool = false) { proxies[node]!.mend(resets: resets) }
+    /// The lock of a registry's directory or of a data directory keeps it out. Without them the newer process counts.
+    func startSecondProcess(of node: String) async throws {
+        guard scenario.mode.hasEtcd, !scenario.mode.hasDisks else { return try await server(node).startInVain() }
+        losses.ended(node)
+        try await server(node).replace()
+    }
 
     /// Puts a map of the series into the file that all servers follow.
     func publish(_ number: Int) throws {
-        let map = try scenario.series.map(UInt64(number), addresses: addresses)
-        try Data(map.json().utf8).write(to: URL(fileURLWithPath: mapPath), options: .atomic)
+        published.withLock { $0 = number }
+        try writeMap(text(ofMap: number))
+    }
+
+    /// Puts a map into the file that the servers have to refuse. If they took the incomplete one, shard 1 would be gone.
+    /// - Returns: the number of the map that was there.
+    func spoilMap(isStale: Bool) throws -> Int {
+        let number = published.withLock { $0 }
+        let incomplete = try text(ofMap: number).replacing("\"epoch\": \(number)", with: "\"epoch\": 1000000")
+            .split(separator: "\n").filter { !$0.contains("\"1\": [") }.joined(separator: "\n")
+        try writeMap(isStale ? text(ofMap: number - 1) : incomplete)
+        return number
+    }
+
+    private func text(ofMap number: Int) throws -> String {
+        try scenario.series.map(UInt64(number), addresses: addresses).json()
+    }
+
+    private func writeMap(_ text: String) throws {
+        try Data(text.utf8).write(to: URL(fileURLWithPath: mapPath), options: .atomic)
     }
 
     /// Waits until every node serves what the map gives it.
     /// - Returns: why it does not; nil = it does.
     func obstacle(after seconds: Int) async throws -> String? {
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: binary)
-        process.arguments = ["status", "--shardmap", mapPath, "--wait-ready", "\(seconds)"]
-        try Data().write(to: statusErrors)
-        process.standardOutput = FileHandle.nullDevice
-        process.standardError = try FileHandle(forWritingTo: statusErrors)
-        try process.run()
-        Children.started(process.processIdentifier)
-        while Children.isRunning(process.processIdentifier) { try await Task.sleep(for: .milliseconds(10)) }
-        Children.ended(process.processIdentifier)
-        process.waitUntilExit()
-        return process.terminationStatus == 0 ? nil : try String(contentsOf: statusErrors, encoding: .utf8)
+        let status = try Child([binary, "status", "--shardmap", mapPath, "--wait-ready", "\(seconds)"], log: statusLog)
+        await status.wait(seconds: seconds + 60)
+        return status.hasSucceeded ? nil : status.output
     }
 
     func close() async {
-        for node in scenario.nodes { await end(node) }
-        for proxy in proxies.values { await proxy.close() }
+        await end(scenario.nodes)
+        await etcd?.kill()
+        for proxy in proxies.values { proxy.close() }
     }
 }

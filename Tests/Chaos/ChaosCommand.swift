@@ -20,8 +20,23 @@ struct ChaosCommand: AsyncParsableCommand {
     @Option(help: "Decides what happens, and when; that of the first history.")
     var seed: UInt64 = .random(in: 1...999_999_999)
 
-    @Option(help: "How many histories, one after the other, with the seeds that follow.")
+    @Option(help: "How many histories, with the seeds that follow.")
     var histories = 1
+
+    @Option(help: "How many histories run at the same time.")
+    var jobs = 1
+
+    @Flag(help: "The registry is a real etcd, which has faults too.")
+    var etcd = false
+
+    @Option(help: "The etcd to start.")
+    var etcdBinary = Setup.repository.appending(path: ".build/tools/usr/bin/etcd").path
+
+    @Flag(help: "The servers write durably to disks, which fill up and lose their power.")
+    var disks = false
+
+    @Flag(help: "With --disks: writes do not wait for their flush, so the check has to find losses.")
+    var notDurable = false
 
     @Option(help: "The shardkv that is tested.")
     var binary: String
@@ -47,6 +62,8 @@ struct ChaosCommand: AsyncParsableCommand {
     func validate() throws {
         if seconds <= 0 { throw ValidationError("--seconds must be above 0") }
         if histories < 1 { throw ValidationError("--histories must be above 0") }
+        if jobs < 1 { throw ValidationError("--jobs must be above 0") }
+        if notDurable, !disks { throw ValidationError("--not-durable needs --disks") }
         if pause < 0 { throw ValidationError("--pause must not be negative") }
     }
 
@@ -54,16 +71,16 @@ struct ChaosCommand: AsyncParsableCommand {
         if showSchedule { return tell(scenario(seed).lines.joined(separator: "\n")) }
         let interrupts = Interrupts.install()
         defer { withExtendedLifetime(interrupts) {} }
-        var totals = ChaosTotals()
-        for index in 0..<histories {
-            let report = try await history(seed &+ UInt64(index))
-            totals.add(report)
-            if histories > 1 {
-                var own = ChaosTotals()
-                own.add(report)
-                tell("seed \(report.scenario.seed): \(own.line)")
-            }
-        }
+        // Each history has some hundred sockets.
+        var limit = rlimit()
+        getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
+        limit.rlim_cur = limit.rlim_max
+        setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
+        let directory = FileManager.default.temporaryDirectory.appending(path: "shardkv-chaos-\(UUID().uuidString)")
+        try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
+        Interrupts.directory.withLock { $0 = directory }
+        defer { try? FileManager.default.removeItem(at: directory) }
+        let totals = try await runAll(in: directory)
         let seeds = "\(seed)…\(seed &+ UInt64(histories - 1))"
         tell("seeds \(seeds): \(totals.line)")
         if let result {
@@ -75,25 +92,50 @@ struct ChaosCommand: AsyncParsableCommand {
                     Each row is a run of `scripts/chaos.sh --result` ([how it works](../testing.md#chaos)).
                     """
             )
-            try page.add(
-                [("revision", revision), ("seeds", seeds), ("seconds each", "\(seconds)")] + totals.columns
-            )
+            let row: [(column: String, cell: String)] = [
+                ("revision", revision), ("mode", (["\(mode)"] + unsafeOptions).joined(separator: ", ")),
+                ("seeds", seeds), ("seconds each", "\(seconds)"), ("jobs", "\(jobs)"),
+            ]
+            try page.add(row + totals.columns)
         }
         if totals.problems > 0 { throw ExitCode(1) }
     }
 
-    private func scenario(_ seed: UInt64) -> Scenario { Scenario(seed: seed, milliseconds: Int(seconds * 1000)) }
+    private var mode: Mode { Mode(hasEtcd: etcd, hasDisks: disks) }
 
-    private func history(_ seed: UInt64) async throws -> ChaosReport {
-        let directory = FileManager.default.temporaryDirectory.appendingPathComponent(
-            "shardkv-chaos-\(ProcessInfo.processInfo.processIdentifier)-\(seed)"
+    private var unsafeOptions: [String] {
+        unsafeOff.map { "--unsafe-off \($0)" } + (notDurable ? ["--not-durable"] : [])
+    }
+
+    private func scenario(_ seed: UInt64) -> Scenario {
+        Scenario(seed: seed, milliseconds: Int(seconds * 1000), mode: mode)
+    }
+
+    private func runAll(in directory: URL) async throws -> ChaosTotals {
+        let durability = disks && !notDurable ? ["--durability", "durable"] : []
+        let setup = Setup(
+            binary: binary,
+            etcdBinary: etcdBinary,
+            library: try await Machine.buildLibrary(in: directory),
+            serverOptions: durability + unsafeOff.flatMap { ["--unsafe-off", $0] }
         )
-        Interrupts.directory.withLock { $0 = directory }
+        return try await withThrowingTaskGroup(of: ChaosReport.self) { group in
+            var totals = ChaosTotals()
+            for index in 0..<histories {
+                if index >= jobs, let report = try await group.next() { totals.add(report) }
+                let seed = seed &+ UInt64(index)
+                group.addTask { try await history(seed, setup, in: directory.appending(path: "\(seed)")) }
+            }
+            for try await report in group { totals.add(report) }
+            return totals
+        }
+    }
+
+    private func history(_ seed: UInt64, _ setup: Setup, in directory: URL) async throws -> ChaosReport {
         defer { try? FileManager.default.removeItem(at: directory) }
         let run = ChaosRun(
             scenario: scenario(seed),
-            binary: binary,
-            serverOptions: unsafeOff.flatMap { ["--unsafe-off", $0] },
+            setup: setup,
             pauseMilliseconds: pause,
             directory: directory
         )
@@ -106,12 +148,17 @@ struct ChaosCommand: AsyncParsableCommand {
         watchdog.resume()
         defer { watchdog.cancel() }
         let report = try await run.run()
-        if !report.problems.isEmpty { try leave(report, directory) }
+        if !report.problems.isEmpty { try await leave(report, directory) }
+        if histories > 1 {
+            var own = ChaosTotals()
+            own.add(report)
+            tell("seed \(seed): \(own.line)")
+        }
         return report
     }
 
-    private func leave(_ report: ChaosReport, _ directory: URL) throws {
-        for problem in report.problems.prefix(20) { tell(problem) }
+    private func leave(_ report: ChaosReport, _ directory: URL) async throws {
+        for problem in report.problems.prefix(20) { tell("seed \(report.scenario.seed): \(problem)") }
         let target = URL(fileURLWithPath: output).appendingPathComponent("seed-\(report.scenario.seed)")
         try report.write(to: directory)
         try? FileManager.default.removeItem(at: target)
@@ -119,10 +166,13 @@ struct ChaosCommand: AsyncParsableCommand {
             at: target.deletingLastPathComponent(),
             withIntermediateDirectories: true
         )
-        try FileManager.default.copyItem(at: directory, to: target)
-        let rules = unsafeOff.map { " --unsafe-off \($0)" }.joined()
+        // Unlike Foundation, cp keeps the holes and the links of the disks' files.
+        try await Child(["cp", "-a", directory.path, target.path], log: directory.appendingPathExtension("log")).wait()
+        let options = (etcd ? ["--etcd"] : []) + (disks ? ["--disks"] : []) + unsafeOptions
         tell("history, schedule, logs and map: \(target.path)")
-        tell("again: scripts/chaos.sh --seconds \(seconds) --seed \(report.scenario.seed)\(rules)")
+        tell(
+            "again: scripts/chaos.sh --seconds \(seconds) --seed \(report.scenario.seed)\(options.map { " " + $0 }.joined())"
+        )
     }
 
     /// At once, wherever it goes: a run takes long.

@@ -10,11 +10,21 @@ struct ChaosReport {
     /// What the cluster did not do: become ready, stay alive.
     let failures: [String]
     let violations: [Violation]
+    /// Reads that the check left out.
+    let doubtfulReads: Int
+    /// The longest time without a success, in milliseconds.
+    let gaps: (reads: Int, writes: Int)
+    private let notes: [String]
 
-    init(scenario: Scenario, history: History, counts: [String: Int], failures: [String]) {
+    init(scenario: Scenario, recorder: Recorder, crashes: [Span], failures: [String]) {
         self.scenario = scenario
+        var history = recorder.history
         self.history = history
-        self.counts = counts
+        let load = recorder.load
+        gaps = (history.longestGap(ofWrites: false, in: load), history.longestGap(ofWrites: true, in: load))
+        doubtfulReads = scenario.mode.hasDisks ? history.removeDoubtfulReads(crashes: crashes) : 0
+        counts = recorder.counts
+        notes = recorder.notes
         self.failures = failures
         violations = history.violations()
     }
@@ -26,7 +36,7 @@ struct ChaosReport {
         let keys = Set(violations.map(\.operation.key)).sorted { $0.lexicographicallyPrecedes($1) }
         let losses = history.losses.map { "\($0)" }
         for (name, lines) in [
-            ("problems.txt", problems), ("schedule.txt", scenario.lines),
+            ("problems.txt", problems), ("schedule.txt", scenario.lines), ("faults.txt", notes),
             ("history.txt", losses + keys.flatMap { history.lines(of: $0) }),
         ] {
             let text = lines.joined(separator: "\n") + "\n"
@@ -41,10 +51,11 @@ struct ChaosTotals {
     private(set) var counts: [String: Int] = [:]
     private(set) var faults: [String: Int] = [:]
     private(set) var problems = 0
+    private var gaps = (reads: 0, writes: 0)
 
     mutating func add(_ report: ChaosReport) {
         let operations = report.history.operations
-        let writes = operations.filter { if case .write = $0.action { true } else { false } }
+        let writes = operations.filter(\.isWrite)
         histories += 1
         let failedReads = report.counts[RecordingStore.failedReads] ?? 0
         for (name, count) in [
@@ -52,19 +63,29 @@ struct ChaosTotals {
             ("writes", writes.count { $0.outcome == .done }),
             ("unknown writes", writes.count { $0.outcome == .unknown }),
             ("failed reads", failedReads),
+            ("unchecked reads", report.doubtfulReads),
             ("losses", report.history.losses.count),
         ] { counts[name, default: 0] += count }
         for (kind, count) in report.counts where kind != RecordingStore.failedReads {
             faults[kind, default: 0] += count
         }
         problems += report.problems.count
+        gaps = (max(gaps.reads, report.gaps.reads), max(gaps.writes, report.gaps.writes))
     }
 
-    var line: String { "\(Self.list(counts)); faults: \(Self.list(faults)); violations: \(problems)" }
+    var line: String {
+        "\(Self.list(counts)); faults: \(Self.list(faults)); "
+            + "longest time without a read \(gaps.reads) ms, without a write \(gaps.writes) ms; violations: \(problems)"
+    }
 
     var columns: [(column: String, cell: String)] {
-        ["operations", "writes", "unknown writes"].map { ($0, "\(counts[$0] ?? 0)") }
-            + [("faults", "\(faults.values.reduce(0, +))"), ("violations", "\(problems)")]
+        let others: [(column: String, cell: String)] = [
+            ("faults", "\(faults.values.reduce(0, +))"),
+            ("power cuts of all", "\(faults[Fault.powerCutOfAll] ?? 0)"),
+            ("longest time without a read", "\(gaps.reads) ms"), ("without a write", "\(gaps.writes) ms"),
+            ("violations", "\(problems)"),
+        ]
+        return ["operations", "writes", "unknown writes", "unchecked reads"].map { ($0, "\(counts[$0] ?? 0)") } + others
     }
 
     private static func list(_ counts: [String: Int]) -> String {

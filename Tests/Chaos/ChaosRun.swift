@@ -12,8 +12,7 @@ struct ChaosRun {
     private static let callSeconds = 3
 
     let scenario: Scenario
-    let binary: String
-    let serverOptions: [String]
+    let setup: Setup
     /// The longest that a caller waits before its next call.
     let pauseMilliseconds: Int
     /// For maps, logs and, after a failure, the history.
@@ -23,29 +22,31 @@ struct ChaosRun {
         let recorder = Recorder(shardCount: scenario.series.maps[0].count)
         let cluster = try await ChaosCluster(
             scenario,
-            binary: binary,
-            serverOptions: serverOptions,
+            setup,
             directory: directory,
             recorder: recorder,
             on: MultiThreadedEventLoopGroup.singleton
         )
         var failures: [String] = []
         let watch = Task { await cluster.losses.run() }
+        var clients: [ShardKVClient] = []
         do {
+            try await cluster.etcd?.start()
             try await cluster.start(scenario.nodes)
-            let clients = try makeClients(cluster)
+            clients = try makeClients(cluster)
             if let obstacle = try await cluster.obstacle(after: Self.readySeconds) {
                 failures.append("not ready at the begin: \(obstacle)")
             } else {
                 try await load(clients, cluster, recorder)
                 failures += try await recover(clients, cluster, recorder)
             }
-            for client in clients { await client.close() }
         } catch { failures.append("\(error)") }
+        for client in clients { await client.close() }
         failures += cluster.died.map { "\($0) ended by itself" } + cluster.losses.faults
         watch.cancel()
+        let crashes = recorder.crashes
         await cluster.close()
-        return ChaosReport(scenario: scenario, history: recorder.history, counts: recorder.counts, failures: failures)
+        return ChaosReport(scenario: scenario, recorder: recorder, crashes: crashes, failures: failures)
     }
 
     /// One half knows the map's file, the other only where the nodes are.
@@ -63,6 +64,7 @@ struct ChaosRun {
 
     /// Load and faults at once; the load ends a little after the last fault.
     private func load(_ clients: [ShardKVClient], _ cluster: ChaosCluster, _ recorder: Recorder) async throws {
+        recorder.beginLoad()
         let start = ContinuousClock.now
         let faults = Faults(
             cluster: cluster,
@@ -78,11 +80,16 @@ struct ChaosRun {
                     let pause = pauseMilliseconds
                     group.addTask { [contents = scenario.contents] in
                         var caller = Caller(store, contents, random)
-                        await caller.call(until: faults.end + .milliseconds(500), pause: pause)
+                        caller.writesNewKeys = cluster.scenario.mode.hasDisks
+                        await caller.call(pause: pause)
                     }
                 }
             }
-            group.addTask { try await faults.run() }
+            group.addTask {
+                defer { recorder.endLoad() }
+                try await faults.run()
+                try await Task.sleep(until: max(faults.end, .now) + .milliseconds(500), clock: .continuous)
+            }
             try await group.waitForAll()
         }
     }

@@ -23,44 +23,98 @@ struct Faults {
     private func run(_ events: [Event]) async throws {
         for event in events {
             try await Task.sleep(until: start + .milliseconds(event.at), clock: .continuous)
-            if event.lane == .processes, cluster.scenario.isCareful, try await !isReady() { return }
-            if ContinuousClock.now >= end { return }
-            recorder.count(event.fault.kind)
-            try await perform(event.fault)
+            if event.fault.kind == Fault.powerCutOfAll {
+                // These happen even if the schedule is late.
+                try await waitForWrites()
+            } else {
+                if event.lane == .processes, cluster.scenario.isCareful { try await waitUntilReady() }
+                if ContinuousClock.now >= end { continue }
+            }
+            recorder.note(event.fault.description)
+            if try await perform(event.fault) { recorder.count(event.fault.kind) }
         }
     }
 
-    private func isReady() async throws -> Bool {
-        while ContinuousClock.now < end {
-            if try await cluster.obstacle(after: 1) == nil { return true }
+    private func waitUntilReady() async throws {
+        while ContinuousClock.now < end, try await cluster.obstacle(after: 1) != nil {
+            try await pause(100)
         }
-        return false
     }
 
-    private func perform(_ fault: Fault) async throws {
+    /// A power cut proves most just after writes have returned.
+    private func waitForWrites() async throws {
+        let (wanted, deadline) = (recorder.doneWrites + 30, ContinuousClock.now + .seconds(20))
+        while recorder.doneWrites < wanted, ContinuousClock.now < deadline {
+            try await Task.sleep(for: .milliseconds(5))
+        }
+    }
+
+    /// - Returns: whether it happened.
+    private func perform(_ fault: Fault) async throws -> Bool {
         switch fault {
         case .kill(let nodes, let downMilliseconds):
-            for node in nodes { await cluster.end(node) }
+            await cluster.end(nodes)
             try await pause(downMilliseconds)
             try await cluster.start(nodes)
         case .end(let node, let downMilliseconds):
-            await cluster.end(node, with: SIGTERM)
+            await cluster.end([node], with: SIGTERM)
             try await pause(downMilliseconds)
             try await cluster.start([node])
-        case .stop(let node, let milliseconds):
-            cluster.signal(node, SIGSTOP)
-            defer { cluster.signal(node, SIGCONT) }
-            try await pause(milliseconds)
+        case .powerCut(let node, let tearing, let downMilliseconds):
+            let nodes = node.map { [$0] } ?? cluster.scenario.nodes
+            await cluster.end(nodes)
+            for node in nodes { try cluster.server(node).machine.dropUnflushed(tearing: tearing) }
+            try await pause(downMilliseconds)
+            try await cluster.start(nodes)
+        case .stop(let node, let milliseconds): try await stop([node], for: milliseconds)
+        case .suspend(let milliseconds): try await stop(cluster.scenario.nodes, for: milliseconds)
+        case .secondProcess(let node): try await cluster.startSecondProcess(of: node)
         case .cut(let node, let sources, let directions, let milliseconds, let resets):
-            cluster.begin(Proxy.Trouble(sources: Set(sources), cut: Set(directions)), at: node)
-            defer { cluster.mend(node, resets: resets) }
+            cluster.proxy(node).begin(Proxy.Trouble(sources: Set(sources), cut: Set(directions)))
             try await pause(milliseconds)
+            cluster.proxy(node).mend(resets: resets)
         case .delay(let node, let sources, let by, let milliseconds):
-            cluster.begin(Proxy.Trouble(sources: Set(sources), delay: .milliseconds(Int64(by))), at: node)
-            defer { cluster.mend(node, resets: false) }
+            cluster.proxy(node).begin(Proxy.Trouble(sources: Set(sources), delay: .milliseconds(Int64(by))))
             try await pause(milliseconds)
+            cluster.proxy(node).mend(resets: false)
+        case .refuse(let node, let milliseconds):
+            cluster.proxy(node).close()
+            try await pause(milliseconds)
+            try await cluster.proxy(node).listen()
         case .map(let number): try cluster.publish(number)
+        case .badMap(let isStale, let milliseconds):
+            let number = try cluster.spoilMap(isStale: isStale)
+            try await pause(milliseconds)
+            try cluster.publish(number)
+        case .clock(let node, let seconds, let milliseconds):
+            return try await set(.clockOffsetSeconds, to: seconds, on: [node], for: milliseconds)
+        case .fullDisk(let nodes, let milliseconds): return try await set(.isFull, to: 1, on: nodes, for: milliseconds)
+        case .stopEtcd(let milliseconds):
+            cluster.etcd?.signal(SIGSTOP)
+            try await pause(milliseconds)
+            cluster.etcd?.signal(SIGCONT)
+        case .killEtcd(let downMilliseconds):
+            await cluster.etcd?.kill()
+            try await pause(downMilliseconds)
+            try await cluster.etcd?.start()
+        case .compactEtcd: return try await cluster.etcd?.compact() == true
         }
+        return true
+    }
+
+    private func stop(_ nodes: [String], for milliseconds: Int) async throws {
+        for node in nodes { cluster.server(node).signal(SIGSTOP) }
+        try await pause(milliseconds)
+        for node in nodes { cluster.server(node).signal(SIGCONT) }
+    }
+
+    private func set(_ setting: Machine.Setting, to value: Int, on nodes: [String], for milliseconds: Int) async throws
+        -> Bool
+    {
+        let changed = try nodes.filter { try cluster.server($0).set(setting, to: value) }
+        try await pause(milliseconds)
+        for node in changed { try cluster.server(node).set(setting, to: 0) }
+        return !changed.isEmpty
     }
 
     /// At most to the end of the schedule.

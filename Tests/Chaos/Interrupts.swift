@@ -4,7 +4,7 @@ internal import Synchronization
 
 /// Ctrl-C leaves nothing behind: no process, no directory.
 enum Interrupts {
-    /// Of the history that is being made.
+    /// Has the files of all histories.
     static let directory = Mutex<URL?>(nil)
 
     /// - Returns: what has to be kept for as long as signals are to be heeded.
@@ -18,9 +18,10 @@ enum Interrupts {
         }
     }
 
-    static func end(code: Int32) -> Never {
-        Children.killAll()
-        if let directory = directory.withLock({ $0 }) { try? FileManager.default.removeItem(at: directory) }
-        exit(code)
+    static func end(code: Int32) {
+        Child.killAll {
+            if let directory = directory.withLock({ $0 }) { try? FileManager.default.removeItem(at: directory) }
+            exit(code)
+        }
     }
 }

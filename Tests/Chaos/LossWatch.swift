@@ -7,6 +7,7 @@ internal import Synchronization
 final class LossWatch: Sendable {
     private let registry: any Registry
     private let recorder: Recorder
+    private let hasDisks: Bool
     private let state = Mutex(State())
 
     private struct State {
@@ -16,7 +17,8 @@ final class LossWatch: Sendable {
         var ends: [String: UInt64] = [:]
     }
 
-    init(_ registry: any Registry, _ recorder: Recorder) {
+    init(_ registry: any Registry, _ recorder: Recorder, hasDisks: Bool) {
+        self.hasDisks = hasDisks
         self.registry = registry
         self.recorder = recorder
     }
@@ -37,6 +39,7 @@ final class LossWatch: Sendable {
     private func take(_ view: ShardView, of shard: Int, _ state: inout State) {
         defer { state.views[shard] = view }
         guard let old = state.views[shard], view.began != old.began else { return }
+        if hasDisks { return state.faults.append("shard \(shard) began empty though its records were on disks") }
         // Not all of them need have ended just now: a view in between may have been missed.
         let ends = old.replicas.compactMap { state.ends[$0.node] }
         guard let first = ends.min() else {

@@ -17,6 +17,7 @@ final class Proxy: @unchecked Sendable {
     }
 
     final class State {
+        var listener: (any Channel)?
         var targetPort: Int?
         var trouble = Trouble()
         var relays: [ObjectIdentifier: Relay] = [:]
@@ -26,26 +27,37 @@ final class Proxy: @unchecked Sendable {
     /// Where all others are to connect to.
     let port: Int
     private let loop: any EventLoop
-    private let listener: any Channel
     private let state: NIOLoopBound<State>
 
     init(on group: any EventLoopGroup) async throws {
         let loop = group.next()
         self.loop = loop
-        let state = try await loop.submit { NIOLoopBound(State(), eventLoop: loop) }.get()
-        self.state = state
-        listener = try await ServerBootstrap(group: loop)
-            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-            .childChannelOption(.socketOption(.tcp_nodelay), value: 1)
-            .childChannelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture { try Self.accept(channel, state.value) }
-            }
-            .bind(host: "127.0.0.1", port: 0).get()
-        port = listener.localAddress!.port!
+        state = try await loop.submit { NIOLoopBound(State(), eventLoop: loop) }.get()
+        port = try await Loopback.freePort()
+        try await listen()
     }
 
-    /// Where connections lead to from now on.
-    func lead(to port: Int) { loop.execute { self.state.value.targetPort = port } }
+    func listen() async throws {
+        // A child that is just starting has the last socket of this port for a moment.
+        for _ in 1...100 {
+            if (try? await bind()) != nil { return }
+            try await Task.sleep(for: .milliseconds(50))
+        }
+        try await bind()
+    }
+
+    private func bind() async throws {
+        try await ServerBootstrap(group: loop)
+            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+            .childChannelOption(.socketOption(.tcp_nodelay), value: 1)
+            .childChannelInitializer { [state] channel in
+                channel.eventLoop.makeCompletedFuture { try Self.accept(channel, state.value) }
+            }
+            .bind(host: "127.0.0.1", port: port).map { self.state.value.listener = $0 }.get()
+    }
+
+    /// Where connections lead to from now on; nil = they are closed.
+    func lead(to port: Int?) { loop.execute { self.state.value.targetPort = port } }
 
     func begin(_ trouble: Trouble) {
         loop.execute {
@@ -67,9 +79,12 @@ final class Proxy: @unchecked Sendable {
         }
     }
 
-    func close() async {
-        try? await listener.close()
-        loop.execute { for relay in self.state.value.relays.values { relay.close() } }
+    /// Closes all connections. The system refuses new ones until `listen`.
+    func close() {
+        loop.execute {
+            self.state.value.listener.take()?.close(promise: nil)
+            for relay in self.state.value.relays.values { relay.close() }
+        }
     }
 
     private static func accept(_ accepted: any Channel, _ state: State) throws {

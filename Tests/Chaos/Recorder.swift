@@ -7,6 +7,10 @@ final class Recorder: Sendable {
     private struct State {
         var history = History()
         var counts: [String: Int] = [:]
+        var crashes: [Span] = []
+        var notes: [String] = []
+        var load = Span(0, 0)
+        var doneWrites = 0
         /// Whose value a version is.
         var values: [Entry.Version: [UInt8]] = [:]
     }
@@ -30,8 +34,25 @@ final class Recorder: Sendable {
     var history: History { state.withLock { $0.history } }
     /// How often each fault was done.
     var counts: [String: Int] { state.withLock { $0.counts } }
+    /// When processes ended.
+    var crashes: [Span] { state.withLock { $0.crashes } }
+    /// When callers made calls; it has no end while they are to go on.
+    var load: Span { state.withLock { $0.load } }
+    /// When each fault really began, by the clock of the history.
+    var notes: [String] { state.withLock { $0.notes } }
+    var doneWrites: Int { state.withLock { $0.doneWrites } }
 
-    func add(_ operation: Operation) { state.withLock { $0.history.operations.append(operation) } }
+    func add(_ operation: Operation) {
+        state.withLock { state in
+            state.history.operations.append(operation)
+            if operation.isWrite, operation.outcome == .done { state.doneWrites += 1 }
+        }
+    }
+
+    func note(_ text: String) { state.withLock { $0.notes.append("\(now) µs: \(text)") } }
+    func beginLoad() { state.withLock { $0.load = Span(now, Span.never) } }
+    func endLoad() { state.withLock { $0.load.end = now } }
+    func add(crash: Span) { state.withLock { $0.crashes.append(crash) } }
     func add(_ loss: Loss) { state.withLock { $0.history.losses.append(loss) } }
     func count(_ what: String) { state.withLock { $0.counts[what, default: 0] += 1 } }
     func remember(_ entry: Entry) { state.withLock { $0.values[entry.version] = entry.value } }

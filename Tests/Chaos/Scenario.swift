@@ -5,6 +5,7 @@ internal import KVSharding
 struct Scenario {
     let seed: UInt64
     let milliseconds: Int
+    let mode: Mode
     let nodes: [String]
     let contents: Contents
     /// Each process that dies was ready before, and so were all others.
@@ -16,7 +17,8 @@ struct Scenario {
     static let clientCount = 4
     static let callersPerClient = 5
 
-    init(seed: UInt64, milliseconds: Int) {
+    init(seed: UInt64, milliseconds: Int, mode: Mode) {
+        self.mode = mode
         self.seed = seed
         self.milliseconds = milliseconds
         var random = SeededRandom.stream(1, of: seed)
@@ -32,7 +34,7 @@ struct Scenario {
             replicas: random.number(minReplicas...min(3, nodes.count)),
             minReplicas: minReplicas
         )
-        var schedule = Schedule(nodes: nodes, milliseconds: milliseconds, series: series)
+        var schedule = Schedule(nodes: nodes, milliseconds: milliseconds, mode: mode, series: series)
         schedule.draw(seed)
         self.series = schedule.series
         events = schedule.events.sorted { $0.at < $1.at }
@@ -40,7 +42,7 @@ struct Scenario {
 
     /// For people: everything that the seed decided.
     var lines: [String] {
-        ["seed \(seed), \(milliseconds) ms, \(contents)\(isCareful ? ", careful" : "")"]
+        ["seed \(seed), \(milliseconds) ms, \(mode), \(contents)\(isCareful ? ", careful" : "")"]
             + series.maps.enumerated().map { index, owners in
                 "map \(index + 1): \(owners.map { $0.joined(separator: ",") }.joined(separator: " | "))"
             }

@@ -1,51 +1,13 @@
 internal import KVHistory
 internal import KVSharding
 
-/// What is done to the cluster.
-enum Fault: CustomStringConvertible {
-    /// SIGKILL.
-    case kill(nodes: [String], downMilliseconds: Int)
-    /// SIGTERM: the node hands over its shards, and ends.
-    case end(node: String, downMilliseconds: Int)
-    /// SIGSTOP, and SIGCONT later.
-    case stop(node: String, milliseconds: Int)
-    /// What these sources exchange with a node waits, or is lost with its connections.
-    case cut(node: String, sources: [String], directions: [Direction], milliseconds: Int, resets: Bool)
-    case delay(node: String, sources: [String], byMilliseconds: Int, milliseconds: Int)
-    /// By its place in the series.
-    case map(Int)
-
-    var kind: String {
-        switch self {
-        case .kill: "kill"
-        case .end: "end"
-        case .stop: "stop"
-        case .cut: "cut"
-        case .delay: "delay"
-        case .map: "map"
-        }
-    }
-
-    var description: String {
-        switch self {
-        case .kill(let nodes, let down): "kill \(nodes.joined(separator: ", ")), start again after \(down) ms"
-        case .end(let node, let down): "end \(node), start again after \(down) ms"
-        case .stop(let node, let milliseconds): "stop \(node) for \(milliseconds) ms"
-        case .cut(let node, let sources, let directions, let milliseconds, let resets):
-            "cut \(directions.map(\.rawValue).joined(separator: "+")) of \(sources.joined(separator: ", ")) to \(node) "
-                + "for \(milliseconds) ms\(resets ? ", then reset" : "")"
-        case .delay(let node, let sources, let by, let milliseconds):
-            "delay \(sources.joined(separator: ", ")) to \(node) by \(by) ms for \(milliseconds) ms"
-        case .map(let number): "map \(number)"
-        }
-    }
-}
-
 /// Faults of one lane wait for each other.
 enum Lane: UInt64, CaseIterable {
     case processes = 2
     case links
     case maps
+    case machines
+    case etcd
 }
 
 struct Event {
@@ -58,20 +20,22 @@ struct Event {
 struct Schedule {
     let nodes: [String]
     let milliseconds: Int
+    let mode: Mode
     var series: MapSeries
     private(set) var events: [Event] = []
 
-    init(nodes: [String], milliseconds: Int, series: MapSeries) {
+    init(nodes: [String], milliseconds: Int, mode: Mode, series: MapSeries) {
+        self.mode = mode
         self.nodes = nodes
         self.milliseconds = milliseconds
         self.series = series
     }
 
     mutating func draw(_ seed: UInt64) {
-        for lane in Lane.allCases {
+        for lane in Lane.allCases where lane != .etcd || mode.hasEtcd {
             var random = SeededRandom.stream(lane.rawValue, of: seed)
             // What only happens where something else does not is found too.
-            if random.chance(0.2) { continue }
+            if lane != .etcd, random.chance(0.2) { continue }
             let pause = random.number(500...3000)
             var at = random.number(200...pause + 200)
             while at < milliseconds {
@@ -79,13 +43,36 @@ struct Schedule {
                 at += random.number(pause / 2...2 * pause)
             }
         }
+        if mode.hasDisks { drawPowerCuts(seed) }
+    }
+
+    /// One of all nodes in every 3 seconds, and at least two.
+    private mutating func drawPowerCuts(_ seed: UInt64) {
+        var random = SeededRandom.stream(50, of: seed)
+        let count = max(2, milliseconds / 3000)
+        let part = milliseconds / count
+        for index in 0..<count {
+            let at = index * part + random.number(part / 4...part)
+            events.append(Event(at: at, lane: .processes, fault: powerCut(of: nil, &random)))
+        }
+    }
+
+    private func powerCut(of node: String?, _ random: inout SeededRandom) -> Fault {
+        let tearing: UInt64? = random.chance(0.3) ? random.next() : nil
+        return .powerCut(node: node, tearing: tearing, downMilliseconds: random.number(0...300))
     }
 
     private mutating func fault(_ lane: Lane, _ random: inout SeededRandom) -> Fault {
         switch lane {
         case .processes: return process(&random)
         case .links: return link(&random)
+        case .machines: return machine(&random)
+        case .etcd: return etcd(&random)
         case .maps:
+            if random.chance(0.25) {
+                let isStale = series.maps.count > 1 && random.chance(0.5)
+                return .badMap(isStale: isStale, milliseconds: random.number(300...1500))
+            }
             series.append(MapSeries.Change.allCases.randomElement(using: &random)!, &random)
             return .map(series.maps.count)
         }
@@ -94,11 +81,31 @@ struct Schedule {
     private func process(_ random: inout SeededRandom) -> Fault {
         let node = nodes.randomElement(using: &random)!
         let milliseconds = random.number(50...2500)
-        switch random.number(1...10) {
+        switch random.number(1...12) {
+        case 1...2 where mode.hasDisks: return powerCut(of: node, &random)
         case 1...5: return .kill(nodes: [node], downMilliseconds: milliseconds)
         case 6: return .kill(nodes: nodes.filter { $0 == node || random.chance(0.5) }, downMilliseconds: milliseconds)
         case 7: return .end(node: node, downMilliseconds: milliseconds)
+        case 8: return .suspend(milliseconds: milliseconds)
+        case 9: return .secondProcess(node: node)
         default: return .stop(node: node, milliseconds: milliseconds)
+        }
+    }
+
+    private func machine(_ random: inout SeededRandom) -> Fault {
+        let node = nodes.randomElement(using: &random)!
+        if mode.hasDisks, random.chance(0.6) {
+            return .fullDisk(nodes: random.chance(0.3) ? nodes : [node], milliseconds: random.number(100...1200))
+        }
+        let seconds = [2, 90, 3600, 400 * 86_400].randomElement(using: &random)! * (random.chance(0.5) ? 1 : -1)
+        return .clock(node: node, bySeconds: seconds, milliseconds: random.number(100...3000))
+    }
+
+    private func etcd(_ random: inout SeededRandom) -> Fault {
+        switch random.number(1...3) {
+        case 1: .stopEtcd(milliseconds: random.number(100...3000))
+        case 2: .killEtcd(downMilliseconds: random.number(0...1500))
+        default: .compactEtcd
         }
     }
 
@@ -113,6 +120,7 @@ struct Schedule {
             default: [Relay.clients.randomElement(using: &random)!]
             }
         let milliseconds = random.number(100...3000)
+        if random.chance(0.15) { return .refuse(node: node, milliseconds: milliseconds) }
         if random.chance(0.25) {
             let by = random.number(5...600)
             return .delay(node: node, sources: sources, byMilliseconds: by, milliseconds: milliseconds)

@@ -4,88 +4,120 @@ internal import Synchronization
 /// A node as a process, which may be killed and started again. Its lives share a log.
 final class ServerProcess: Sendable {
     private struct State {
-        var identifier: pid_t?
-        /// It was ended on purpose.
-        var isDown = true
+        var child: Child?
+        /// It has started completely, and was not asked to end.
+        var isUp = false
+        var hasDied = false
     }
+
+    private static let startTime = Duration.seconds(120)
 
     let node: String
-    private let binary: String
+    let machine: Machine
+    private let mode: Mode
+    private let proxy: Proxy
     private let arguments: [String]
-    private let logPath: String
+    private let log: URL
     private let state = Mutex(State())
 
-    init(node: String, binary: String, directory: URL, options: [String]) {
+    init(node: String, _ setup: Setup, _ mode: Mode, registry: String, proxy: Proxy, directory: URL) throws {
         self.node = node
-        self.binary = binary
-        logPath = directory.appendingPathComponent("\(node).log").path
+        self.mode = mode
+        self.proxy = proxy
+        machine = try Machine(directory: directory.appending(path: node), library: setup.library)
+        log = directory.appending(path: "\(node).log")
         arguments =
             [
-                "server", "--shardmap", directory.appendingPathComponent("map.json").path, "--node", node,
-                "--registry", directory.appendingPathComponent("registry").path, "--listen", "127.0.0.1:0",
-            ] + options
+                setup.binary, "server", "--shardmap", directory.appending(path: "map.json").path, "--node", node,
+                "--registry", registry, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0",
+            ] + (mode.hasDisks ? ["--data-dir", machine.data.path] : []) + setup.serverOptions
     }
 
-    /// It ended though nobody asked it to.
-    var hasDied: Bool {
-        state.withLock { state in !state.isDown && state.identifier.map { !Children.isRunning($0) } ?? false }
-    }
+    /// One of its processes ended though it was not asked to.
+    var hasDied: Bool { state.withLock { $0.hasDied || $0.isUp && $0.child?.isRunning == false } }
 
-    /// Starts the process and waits until it listens.
-    /// - Returns: the port.
-    func start() async throws -> Int {
-        if !FileManager.default.fileExists(atPath: logPath) { try Data().write(to: URL(fileURLWithPath: logPath)) }
-        guard let log = FileHandle(forWritingAtPath: logPath) else { throw ChaosError("\(logPath) can't be written") }
-        let begin = try log.seekToEnd()
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: binary)
-        process.arguments = arguments
-        process.standardInput = FileHandle.nullDevice
-        process.standardOutput = log
-        process.standardError = log
-        try process.run()
-        Children.started(process.processIdentifier)
-        try log.close()
-        state.withLock { $0 = State(identifier: process.processIdentifier, isDown: false) }
-        for _ in 0..<3000 {
-            if let port = port(after: begin) { return port }
-            if !Children.isRunning(process.processIdentifier) { throw ChaosError("\(node) ended at its start") }
-            try await Task.sleep(for: .milliseconds(10))
+    /// Starts a process and waits until it has registered. Tries again while etcd is away, as a service manager does.
+    func start() async throws {
+        // A server does not start on a full disk. Times to live outlive a process by the wall clock.
+        if mode.hasDisks { for setting in Machine.Setting.allCases { try machine.set(setting, to: 0) } }
+        let deadline = ContinuousClock.now + Self.startTime
+        while true {
+            let child = try Child(arguments, environment: machine.environment, log: log)
+            state.withLock { $0.child = child }
+            if try await comesUp(child, by: deadline) { return state.withLock { $0.isUp = true } }
+            let reason = child.output.split(separator: "\n").last { $0.lowercased().hasPrefix("error") } ?? ""
+            guard mode.hasEtcd, reason.contains("etcd") else {
+                throw ChaosError("\(node) ended at its start: \(reason)")
+            }
+            try await Task.sleep(for: .milliseconds(200))
         }
-        throw ChaosError("\(node) does not listen")
+    }
+
+    /// Starts a second process of the node, which has to take the place of the first.
+    func replace() async throws {
+        let first = release()
+        defer { first?.signal(SIGKILL) }
+        try await start()
+        if await first?.wait() == false { throw ChaosError("\(node) goes on beside its second process") }
+    }
+
+    /// Starts a second process of the node, which has to give up.
+    func startInVain() async throws {
+        let second = try Child(arguments, environment: machine.environment, log: log.appendingPathExtension("second"))
+        if await !second.wait() || second.hasSucceeded { throw ChaosError("a second \(node) was not refused") }
     }
 
     /// SIGKILL, also of a process that is stopped; or SIGTERM, which may take as long as the handover.
-    func end(with signal: Int32 = SIGKILL) async {
-        let identifier = state.withLock { state in
-            state.isDown = true
-            return state.identifier
-        }
-        guard let identifier else { return }
-        kill(identifier, signal)
-        var looks = 0
-        while Children.isRunning(identifier) {
-            looks += 1
-            if looks == 4000 { kill(identifier, SIGKILL) }
-            try? await Task.sleep(for: .milliseconds(5))
-        }
-        Children.ended(identifier)
+    func beginToEnd(with signal: Int32) { release()?.signal(signal) }
+
+    func waitForEnd() async {
+        await state.withLock { $0.child }?.wait(seconds: 20)
+        proxy.lead(to: nil)
     }
 
     /// SIGSTOP or SIGCONT.
-    func signal(_ number: Int32) {
-        state.withLock { state in
-            if let identifier = state.identifier, Children.isRunning(identifier) { kill(identifier, number) }
+    func signal(_ number: Int32) { state.withLock { $0.child }?.signal(number) }
+
+    /// - Returns: false = it is left as it was, because the server is down or starts.
+    @discardableResult
+    func set(_ setting: Machine.Setting, to value: Int) throws -> Bool {
+        try state.withLock { state in
+            guard state.isUp || value == 0 else { return false }
+            try machine.set(setting, to: value)
+            return true
         }
     }
 
-    /// From the line `… listening on 127.0.0.1:PORT …`.
-    private func port(after begin: UInt64) -> Int? {
-        guard let log = FileHandle(forReadingAtPath: logPath) else { return nil }
-        defer { try? log.close() }
-        guard (try? log.seek(toOffset: begin)) != nil, let bytes = try? log.readToEnd() else { return nil }
-        let text = String(decoding: bytes, as: UTF8.self)
-        guard let end = text.firstRange(of: "listening on 127.0.0.1:")?.upperBound else { return nil }
+    /// From now on the process may end.
+    private func release() -> Child? {
+        let hasDied = hasDied
+        return state.withLock { state in
+            state.hasDied = hasDied
+            state.isUp = false
+            return state.child
+        }
+    }
+
+    /// A server listens, then registers, and then shows its metrics.
+    private func comesUp(_ child: Child, by deadline: ContinuousClock.Instant) async throws -> Bool {
+        while child.isRunning {
+            if ContinuousClock.now > deadline { throw ChaosError("\(node) does not start") }
+            let output = child.output
+            if let port = Self.port(after: "listening on ", in: output),
+                let admin = Self.port(after: "metrics at http://", in: output)
+            {
+                proxy.lead(to: port)
+                if await Loopback.ask("GET /metrics", port: admin)?.contains("shardkv_map_epoch") == true {
+                    return true
+                }
+            }
+            try await Task.sleep(for: .milliseconds(25))
+        }
+        return false
+    }
+
+    private static func port(after words: String, in text: String) -> Int? {
+        guard let end = text.firstRange(of: "\(words)127.0.0.1:")?.upperBound else { return nil }
         let digits = text[end...].prefix(while: \.isNumber)
         return digits.endIndex < text.endIndex ? Int(digits) : nil
     }

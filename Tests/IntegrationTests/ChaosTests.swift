@@ -14,6 +14,26 @@ extension ProcessTests {
             #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
         }
 
+        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
+        func faultsOfEtcdDoNoHarm() async throws {
+            let result = try await chaos("--etcd", "--etcd-binary", tool("etcd"), "--seconds", "8", "--seed", "1")
+            #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
+        }
+
+        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
+        func powerCutsLoseNoDurableWrite() async throws {
+            let result = try await chaos("--disks", "--seconds", "8", "--seed", "1")
+            #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
+            #expect(result.text.contains("power cut of all 2"), "\(result.text)")
+        }
+
+        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
+        func powerCutsLoseWritesThatAreNotDurable() async throws {
+            let result = try await chaos("--disks", "--not-durable", "--seconds", "12", "--seed", "1")
+            #expect(result.exitCode == 1, "\(result.text) \(result.errors)")
+            #expect(result.text.contains("VIOLATION no order explains"), "\(result.text)")
+        }
+
         /// The checker is checked: servers that break a rule are caught. The simulation does the same for each rule.
         @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
         func aRuleThatIsLeftOutIsNoticed() async throws {

@@ -1,0 +1,87 @@
+internal import Foundation
+internal import KVHistory
+internal import KVSharding
+
+/// The wall clock and the disk of a node. Tests/ChaosPreload/machine.c is the part in the server, and explains the
+/// files.
+struct Machine {
+    /// By its position in `struct settings`.
+    enum Setting: UInt64, CaseIterable {
+        case clockOffsetSeconds = 0
+        case isFull = 8
+    }
+
+    private static let undoHeadBytes = 16
+    private static let pageBytes = 4096
+    private static let sectorBytes = 512
+
+    let data: URL
+    let environment: [String: String]
+    private let journal: URL
+    private let settings: URL
+
+    static func buildLibrary(in directory: URL) async throws -> URL {
+        let library = directory.appending(path: "machine.so")
+        let source = Setup.repository.appending(path: "Tests/ChaosPreload/machine.c")
+        let compiler = try Child(
+            ["cc", "-shared", "-fPIC", "-O1", "-Wall", "-Wextra", "-Werror", "-o", library.path, source.path],
+            log: directory.appending(path: "cc.log")
+        )
+        await compiler.wait(seconds: 300)
+        guard compiler.hasSucceeded else { throw ChaosError("can't compile \(source.path): \(compiler.output)") }
+        return library
+    }
+
+    init(directory: URL, library: URL) throws {
+        data = directory.appending(path: "data")
+        journal = directory.appending(path: "journal")
+        settings = directory.appending(path: "settings")
+        environment = ["LD_PRELOAD": library.path, "CHAOS_MACHINE": directory.path]
+        try FileManager.default.createDirectory(at: journal, withIntermediateDirectories: true)
+        try Data(count: 8 * Setting.allCases.count).write(to: settings)
+    }
+
+    func set(_ setting: Setting, to value: Int) throws {
+        let file = try FileHandle(forWritingTo: settings)
+        try file.seek(toOffset: setting.rawValue)
+        try file.write(contentsOf: withUnsafeBytes(of: Int64(value)) { Data($0) })
+        try file.close()
+    }
+
+    /// Gives the directory the names, and each file the contents, of its last flush. The server must have ended.
+    /// - Parameter tearing: a seed that chooses sectors that reached the disk all the same; nil = none did.
+    func dropUnflushed(tearing: UInt64?) throws {
+        let files = FileManager.default
+        let names = try String(contentsOf: journal.appending(path: "names"), encoding: .utf8)
+        try files.removeItem(at: data)
+        try files.createDirectory(at: data, withIntermediateDirectories: false)
+        for words in names.split(separator: "\n").map({ $0.split(separator: " ") }) {
+            let file = journal.appending(path: words[0])
+            try undo(file, tearing: tearing)
+            try files.linkItem(at: file, to: data.appending(path: words[1]))
+        }
+    }
+
+    private func undo(_ path: URL, tearing: UInt64?) throws {
+        let undoPath = path.appendingPathExtension("undo")
+        guard FileManager.default.fileExists(atPath: undoPath.path) else { return }
+        let records = try Data(contentsOf: undoPath)
+        func number(at offset: Int) -> UInt64 {
+            records.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: offset, as: UInt64.self) }
+        }
+        let file = try FileHandle(forWritingTo: path)
+        let recordBytes = Self.undoHeadBytes + Self.pageBytes
+        for record in (0..<records.count / recordBytes).reversed().map({ $0 * recordBytes }) {
+            for sector in stride(from: 0, to: Self.pageBytes, by: Self.sectorBytes) {
+                let position = number(at: record + 8) + UInt64(sector)
+                var random = tearing.map { SeededRandom.stream(position, of: $0) }
+                if random?.chance(0.5) == true { continue }
+                try file.seek(toOffset: position)
+                try file.write(contentsOf: records[(record + Self.undoHeadBytes + sector)...].prefix(Self.sectorBytes))
+            }
+            if record == 0 { try file.truncate(atOffset: number(at: record)) }
+        }
+        try file.close()
+        try FileManager.default.removeItem(at: undoPath)
+    }
+}

@@ -1,0 +1,20 @@
+internal import Foundation
+
+/// Where a cluster keeps its views and its records.
+struct Mode: CustomStringConvertible {
+    var hasEtcd: Bool
+    var hasDisks: Bool
+
+    var description: String { "\(hasEtcd ? "etcd" : "directory"), \(hasDisks ? "disks" : "memory")" }
+}
+
+/// The programs and options that all histories of a run share.
+struct Setup {
+    static let repository = URL(filePath: #filePath).appending(path: "../../..").standardized
+
+    let binary: String
+    let etcdBinary: String
+    /// What `Machine.buildLibrary` made.
+    let library: URL
+    let serverOptions: [String]
+}
