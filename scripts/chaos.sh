@@ -12,7 +12,7 @@
 #
 # --etcd   The registry is a real etcd, which is stopped, killed and compacted.
 # --disks  All writes are durable. Disks fill up, and power cuts drop what was not flushed: one of all nodes for every
-#          3 seconds, and at least two. With --not-durable the check has to find lost writes.
+#          3 seconds, and at least two. With --not-durable or --no-flush the check has to find lost writes.
 #
 # The last line has the counts of operations, faults and violations. Exits 1 if there are any violations; then schedule,
 # history and logs are in DIRECTORY (chaos-failures), and a line says how to run it again. --result adds a line to a

@@ -86,7 +86,7 @@ final class ChaosCluster: Sendable {
         try writeMap(text(ofMap: number))
     }
 
-    /// Puts a map into the file that the servers have to refuse. If they took the incomplete one, shard 1 would be gone.
+    /// Puts a map into the file that the servers have to refuse. The incomplete one lacks shard 1.
     /// - Returns: the number of the map that was there.
     func spoilMap(isStale: Bool) throws -> Int {
         let number = published.withLock { $0 }

@@ -38,6 +38,9 @@ struct ChaosCommand: AsyncParsableCommand {
     @Flag(help: "With --disks: writes do not wait for their flush, so the check has to find losses.")
     var notDurable = false
 
+    @Flag(help: "With --disks: flushes of the log do nothing, so the check has to find losses.")
+    var noFlush = false
+
     @Option(help: "The shardkv that is tested.")
     var binary: String
 
@@ -63,7 +66,7 @@ struct ChaosCommand: AsyncParsableCommand {
         if seconds <= 0 { throw ValidationError("--seconds must be above 0") }
         if histories < 1 { throw ValidationError("--histories must be above 0") }
         if jobs < 1 { throw ValidationError("--jobs must be above 0") }
-        if notDurable, !disks { throw ValidationError("--not-durable needs --disks") }
+        if notDurable || noFlush, !disks { throw ValidationError("--not-durable and --no-flush need --disks") }
         if pause < 0 { throw ValidationError("--pause must not be negative") }
     }
 
@@ -104,7 +107,7 @@ struct ChaosCommand: AsyncParsableCommand {
     private var mode: Mode { Mode(hasEtcd: etcd, hasDisks: disks) }
 
     private var unsafeOptions: [String] {
-        unsafeOff.map { "--unsafe-off \($0)" } + (notDurable ? ["--not-durable"] : [])
+        unsafeOff.map { "--unsafe-off \($0)" } + (notDurable ? ["--not-durable"] : []) + (noFlush ? ["--no-flush"] : [])
     }
 
     private func scenario(_ seed: UInt64) -> Scenario {
@@ -117,7 +120,8 @@ struct ChaosCommand: AsyncParsableCommand {
             binary: binary,
             etcdBinary: etcdBinary,
             library: try await Machine.buildLibrary(in: directory),
-            serverOptions: durability + unsafeOff.flatMap { ["--unsafe-off", $0] }
+            serverOptions: durability + unsafeOff.flatMap { ["--unsafe-off", $0] },
+            skipsFlushes: noFlush
         )
         return try await withThrowingTaskGroup(of: ChaosReport.self) { group in
             var totals = ChaosTotals()

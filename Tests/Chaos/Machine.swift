@@ -32,11 +32,12 @@ struct Machine {
         return library
     }
 
-    init(directory: URL, library: URL) throws {
+    init(directory: URL, _ setup: Setup) throws {
         data = directory.appending(path: "data")
         journal = directory.appending(path: "journal")
         settings = directory.appending(path: "settings")
-        environment = ["LD_PRELOAD": library.path, "CHAOS_MACHINE": directory.path]
+        environment = ["LD_PRELOAD": setup.library.path, "CHAOS_MACHINE": directory.path]
+            .merging(setup.skipsFlushes ? ["CHAOS_NO_FLUSH": "1"] : [:]) { $1 }
         try FileManager.default.createDirectory(at: journal, withIntermediateDirectories: true)
         try Data(count: 8 * Setting.allCases.count).write(to: settings)
     }

@@ -24,7 +24,7 @@ final class ServerProcess: Sendable {
         self.node = node
         self.mode = mode
         self.proxy = proxy
-        machine = try Machine(directory: directory.appending(path: node), library: setup.library)
+        machine = try Machine(directory: directory.appending(path: node), setup)
         log = directory.appending(path: "\(node).log")
         arguments =
             [
@@ -107,7 +107,7 @@ final class ServerProcess: Sendable {
                 let admin = Self.port(after: "metrics at http://", in: output)
             {
                 proxy.lead(to: port)
-                if await Loopback.ask("GET /metrics", port: admin)?.contains("shardkv_map_epoch") == true {
+                if await Loopback.ask("GET /metrics", port: admin) != nil {
                     return true
                 }
             }

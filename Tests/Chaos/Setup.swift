@@ -17,4 +17,6 @@ struct Setup {
     /// What `Machine.buildLibrary` made.
     let library: URL
     let serverOptions: [String]
+    /// The library ignores flushes of the log.
+    let skipsFlushes: Bool
 }

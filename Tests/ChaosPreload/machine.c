@@ -78,13 +78,26 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     return result;
 }
 
-// The data directory, or a file in it.
-static bool is_data(int file) {
-    char link[name_bytes], path[PATH_MAX] = {0};
+// Gives what follows the data directory in a file's path; NULL = it is elsewhere.
+static const char *name_in_data(int file, char path[PATH_MAX]) {
+    char link[name_bytes];
     snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+    ssize_t end = readlink(link, path, PATH_MAX - 1);
+    if (journal < 0 || end < 0) return NULL;
+    path[end] = 0;
     size_t length = strlen(data);
-    return journal >= 0 && readlink(link, path, sizeof path - 1) > 0 && strncmp(path, data, length) == 0 &&
-           (path[length] == '/' || path[length] == 0);
+    return strncmp(path, data, length) == 0 && (path[length] == '/' || path[length] == 0) ? path + length : NULL;
+}
+
+static bool is_data(int file) {
+    char path[PATH_MAX];
+    return name_in_data(file, path) != NULL;
+}
+
+// With CHAOS_NO_FLUSH the server acts as if it forgot to flush its log.
+static bool skips_flush(int file) {
+    char path[PATH_MAX];
+    return getenv("CHAOS_NO_FLUSH") && strncmp(name_in_data(file, path), "/log-", 5) == 0;
 }
 
 static struct stat status_of(int file) {
@@ -188,7 +201,7 @@ static int flush(int file) {
     pthread_mutex_lock(&lock);
     if (S_ISDIR(status_of(file).st_mode)) {
         save_names();
-    } else {
+    } else if (!skips_flush(file)) {
         close(open_undo(file, O_TRUNC));
     }
     pthread_mutex_unlock(&lock);

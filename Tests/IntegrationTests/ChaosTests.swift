@@ -27,9 +27,9 @@ extension ProcessTests {
             #expect(result.text.contains("power cut of all 2"), "\(result.text)")
         }
 
-        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
-        func powerCutsLoseWritesThatAreNotDurable() async throws {
-            let result = try await chaos("--disks", "--not-durable", "--seconds", "12", "--seed", "1")
+        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"), arguments: ["--not-durable", "--no-flush"])
+        func powerCutsLoseWritesThatAreNotFlushed(option: String) async throws {
+            let result = try await chaos("--disks", option, "--seconds", "12", "--seed", "1")
             #expect(result.exitCode == 1, "\(result.text) \(result.errors)")
             #expect(result.text.contains("VIOLATION no order explains"), "\(result.text)")
         }
