@@ -65,13 +65,6 @@ struct ChaosRun {
     /// Load and faults at once; the load ends a little after the last fault.
     private func load(_ clients: [ShardKVClient], _ cluster: ChaosCluster, _ recorder: Recorder) async throws {
         recorder.beginLoad()
-        let start = ContinuousClock.now
-        let faults = Faults(
-            cluster: cluster,
-            recorder: recorder,
-            start: start,
-            end: start + .milliseconds(scenario.milliseconds)
-        )
         try await withThrowingTaskGroup { group in
             for (index, client) in clients.enumerated() {
                 for number in 1...Scenario.callersPerClient {
@@ -87,8 +80,11 @@ struct ChaosRun {
             }
             group.addTask {
                 defer { recorder.endLoad() }
-                try await faults.run()
-                try await Task.sleep(until: max(faults.end, .now) + .milliseconds(500), clock: .continuous)
+                // On a busy machine the first calls take long.
+                try await recorder.waitForWrites()
+                let end = ContinuousClock.now + .milliseconds(cluster.scenario.milliseconds)
+                try await Faults(cluster: cluster, recorder: recorder, start: .now, end: end).run()
+                try await Task.sleep(until: max(end, .now) + .milliseconds(500), clock: .continuous)
             }
             try await group.waitForAll()
         }

@@ -24,8 +24,8 @@ struct Faults {
         for event in events {
             try await Task.sleep(until: start + .milliseconds(event.at), clock: .continuous)
             if event.fault.kind == Fault.powerCutOfAll {
-                // These happen even if the schedule is late.
-                try await waitForWrites()
+                // These happen even if the schedule is late. They prove most just after writes have returned.
+                try await recorder.waitForWrites()
             } else {
                 if event.lane == .processes, cluster.scenario.isCareful { try await waitUntilReady() }
                 if ContinuousClock.now >= end { continue }
@@ -38,14 +38,6 @@ struct Faults {
     private func waitUntilReady() async throws {
         while ContinuousClock.now < end, try await cluster.obstacle(after: 1) != nil {
             try await pause(100)
-        }
-    }
-
-    /// A power cut proves most just after writes have returned.
-    private func waitForWrites() async throws {
-        let (wanted, deadline) = (recorder.doneWrites + 30, ContinuousClock.now + .seconds(20))
-        while recorder.doneWrites < wanted, ContinuousClock.now < deadline {
-            try await Task.sleep(for: .milliseconds(5))
         }
     }
 

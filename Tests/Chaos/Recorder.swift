@@ -40,13 +40,19 @@ final class Recorder: Sendable {
     var load: Span { state.withLock { $0.load } }
     /// When each fault really began, by the clock of the history.
     var notes: [String] { state.withLock { $0.notes } }
-    var doneWrites: Int { state.withLock { $0.doneWrites } }
+    private var doneWrites: Int { state.withLock { $0.doneWrites } }
 
     func add(_ operation: Operation) {
         state.withLock { state in
             state.history.operations.append(operation)
             if operation.isWrite, operation.outcome == .done { state.doneWrites += 1 }
         }
+    }
+
+    /// Waits until some more writes have succeeded, or for 20 seconds.
+    func waitForWrites() async throws {
+        let (wanted, deadline) = (doneWrites + 30, ContinuousClock.now + .seconds(20))
+        while doneWrites < wanted, ContinuousClock.now < deadline { try await Task.sleep(for: .milliseconds(5)) }
     }
 
     func note(_ text: String) { state.withLock { $0.notes.append("\(now) µs: \(text)") } }

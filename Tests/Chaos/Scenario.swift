@@ -8,7 +8,7 @@ struct Scenario {
     let mode: Mode
     let nodes: [String]
     let contents: Contents
-    /// Each process that dies was ready before, and so were all others.
+    /// Each process that dies was ready before, and so were all others. Disks need no such care.
     let isCareful: Bool
     /// The maps, in their order.
     let series: MapSeries
@@ -26,7 +26,7 @@ struct Scenario {
         var contents = Contents(keyCount: random.number(3...30))
         contents.valueBytesMax = random.chance(0.2) ? 40_000 : 0
         self.contents = contents
-        isCareful = random.chance(0.7)
+        isCareful = random.chance(0.7) && !mode.hasDisks
         let minReplicas = random.chance(0.15) ? 1 : 2
         let series = MapSeries(
             nodes: nodes,
