@@ -2,6 +2,7 @@ internal import ArgumentParser
 internal import Dispatch
 internal import Foundation
 internal import KVHistory
+internal import NIOPosix
 internal import Synchronization
 
 @main
@@ -121,7 +122,8 @@ struct ChaosCommand: AsyncParsableCommand {
             etcdBinary: etcdBinary,
             library: try await Machine.buildLibrary(in: directory),
             serverOptions: durability + unsafeOff.flatMap { ["--unsafe-off", $0] },
-            skipsFlushes: noFlush
+            skipsFlushes: noFlush,
+            proxyLoops: MultiThreadedEventLoopGroup(numberOfThreads: 4 * min(jobs, histories))
         )
         return try await withThrowingTaskGroup(of: ChaosReport.self) { group in
             var totals = ChaosTotals()
@@ -174,9 +176,8 @@ struct ChaosCommand: AsyncParsableCommand {
         try await Child(["cp", "-a", directory.path, target.path], log: directory.appendingPathExtension("log")).wait()
         let options = (etcd ? ["--etcd"] : []) + (disks ? ["--disks"] : []) + unsafeOptions
         tell("history, schedule, logs and map: \(target.path)")
-        tell(
-            "again: scripts/chaos.sh --seconds \(seconds) --seed \(report.scenario.seed)\(options.map { " " + $0 }.joined())"
-        )
+        let command = "scripts/chaos.sh --seconds \(seconds) --seed \(report.scenario.seed)"
+        tell("again: \(([command] + options).joined(separator: " "))")
     }
 
     /// At once, wherever it goes: a run takes long.

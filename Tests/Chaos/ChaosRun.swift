@@ -25,7 +25,7 @@ struct ChaosRun {
             setup,
             directory: directory,
             recorder: recorder,
-            on: MultiThreadedEventLoopGroup.singleton
+            on: setup.proxyLoops
         )
         var failures: [String] = []
         let watch = Task { await cluster.losses.run() }

@@ -1,4 +1,5 @@
 internal import Foundation
+internal import NIOPosix
 
 /// Where a cluster keeps its views and its records.
 struct Mode: CustomStringConvertible {
@@ -19,4 +20,6 @@ struct Setup {
     let serverOptions: [String]
     /// The library ignores flushes of the log.
     let skipsFlushes: Bool
+    /// A busy machine shares its time by threads. With too few, the proxies would hold up all servers.
+    let proxyLoops: MultiThreadedEventLoopGroup
 }
