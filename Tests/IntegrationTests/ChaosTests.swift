@@ -16,7 +16,7 @@ extension ProcessTests {
 
         @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
         func faultsOfEtcdDoNoHarm() async throws {
-            let result = try await chaos("--etcd", "--etcd-binary", tool("etcd"), "--seconds", "8", "--seed", "1")
+            let result = try await chaos("--etcd", "--etcd-binary", tool("etcd"), "--seconds", "8", "--seed", "3")
             #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
         }
 
