@@ -123,7 +123,7 @@ extension ReplicationCoordinator {
         let wasReplica = old?.replica(node)?.incarnation == incarnation
         if isMember, view.began == view.number, let lost = old?.members, !lost.isEmpty {
             let loss = RecordLoss(nodes: lost.map(\.node).sorted(), disks: view.recovering.map(\.node).sorted())
-            if isPrimary(replicas[shard - 1]) { note(loss, of: shard) }
+            note(loss, of: shard)
             self.lost[loss, default: []].append(shard)
         } else if isMember && old?.member(node)?.joined != joined {
             actions.append(.report(.serving(shard: shard, view: view.number, members: view.members.map(\.node))))

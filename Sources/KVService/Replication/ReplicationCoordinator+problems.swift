@@ -17,6 +17,8 @@ extension ReplicationCoordinator {
 
     /// For so long an operator is told of a loss.
     private static let lossMilliseconds: UInt64 = 24 * 3600 * 1000
+    /// For so long a loss is a problem, and the cluster is not called ready.
+    private static let freshLossMilliseconds: UInt64 = 600_000
     /// What is lost within that time is one loss.
     private static let sameLossMilliseconds: UInt64 = 60_000
     /// A clock that is further off is worth a word.
@@ -34,8 +36,10 @@ extension ReplicationCoordinator {
     }
 
     /// What is over, and worth a word for a day.
-    var notices: [String] {
-        losses.filter { wall <= $0.wall + Self.lossMilliseconds }.map { loss in
+    var notices: [String] { lossLines(within: Self.lossMilliseconds) }
+
+    private func lossLines(within milliseconds: UInt64) -> [String] {
+        losses.filter { wall <= $0.wall + milliseconds }.map { loss in
             let isAvoidable = loss.loss.disks.isEmpty && !loss.loss.nodes.contains(where: hasDisk)
             return "\(Self.list(loss.shards)): \(loss.loss.text)"
                 + (isAvoidable ? "; servers with --data-dir keep them on disks" : "")
@@ -51,7 +55,7 @@ extension ReplicationCoordinator {
             let shards = replicas.count { map?.members(of: $0.shard).contains(peer.name) == true }
             if shards > 0 { problems.append(ClusterProblem.silent(peer.name, shards: shards)) }
         }
-        return problems + clockProblems
+        return lossLines(within: Self.freshLossMilliseconds) + problems + clockProblems
     }
 
     /// Shards that wait for a node which alone has their records.
