@@ -32,9 +32,9 @@ enum Refusal {
         case .unknownMethod: RPCError(.unimplemented, "this server knows no method \(method.name)")
         case .emptyKey: RPCError(.invalidArgument, "the key is empty")
         case .longKey(let bytes):
-            RPCError(.invalidArgument, "a key of \(bytes) bytes; this server takes \(node.limits.maxKeyBytes)")
+            RPCError(.invalidArgument, "key too large: \(bytes) bytes (limit \(node.limits.maxKeyBytes))")
         case .longValue(let bytes):
-            RPCError(.invalidArgument, "a value of \(bytes) bytes; this server takes \(node.limits.maxValueBytes)")
+            RPCError(.invalidArgument, "value too large: \(bytes) bytes (limit \(node.limits.maxValueBytes))")
         case .negativeTimeToLive(let milliseconds):
             RPCError(.invalidArgument, "a negative time to live: \(milliseconds) ms")
         case .lateVersion: RPCError(.invalidArgument, "a version near or after the year 2200: set the client's clock")
@@ -63,7 +63,10 @@ enum Refusal {
                 retryAfterMilliseconds: 1000
             )
         case .notPeer:
-            RPCError(.unauthenticated, "only servers of the cluster may call \(method.name), after Introduce")
+            RPCError(
+                .unauthenticated,
+                "only servers of the cluster may call \(method.name), after Introduce; \(Admission.howToUpgrade)"
+            )
         case .memoryFull:
             RPCError(
                 .resourceExhausted,

@@ -14,6 +14,9 @@ extension ClusterStatus {
             case .failure(let failure) where node.isRefusal: problems.append(failure.message.onOneLine)
             case .failure(let failure): problems += silence(of: node.name, failure.message.onOneLine)
             case .success(let status):
+                if status.cluster.isEmpty, isMixed {
+                    problems.insert("\(node.name) is too old; \(Admission.howToUpgrade)", at: 0)
+                }
                 if !status.mapError.isEmpty { problems.append("\(node.name): \(Self.refusal(status))") }
                 if let memory = Self.memoryProblem(node.name, status) { problems.append(memory) }
             }
@@ -28,6 +31,9 @@ extension ClusterStatus {
         }
         return problems.reduce(into: []) { if !$0.contains($1) { $0.append($1) } }
     }
+
+    /// Some node names its cluster, as all do since the views.
+    private var isMixed: Bool { nodes.contains { (try? $0.answer.get())?.cluster.isEmpty == false } }
 
     /// What has happened, and keeps nobody from anything now.
     var notices: [String] { told(\.notices) }

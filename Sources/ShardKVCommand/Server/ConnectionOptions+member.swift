@@ -1,4 +1,5 @@
 import KVSecurity
+import KVService
 import KVSharding
 import KVTransport
 import KVWire
@@ -17,6 +18,9 @@ extension ConnectionOptions {
 
     /// R1: an address may lead to a stranger.
     private static func check(_ hello: Hello, of name: String, cluster: String) throws(RPCError) {
+        if hello.cluster.isEmpty {
+            throw RPCError(.unavailable, "\(name) is too old; \(Admission.howToUpgrade)", reason: .stranger)
+        }
         if hello.cluster != cluster {
             throw RPCError(
                 .unavailable,

@@ -1,0 +1,40 @@
+import KVCore
+import KVRegistry
+import KVSharding
+import KVWire
+import Testing
+
+@testable import KVService
+
+@Suite struct AdmissionTests {
+    private let admission = Admission(
+        node: "n1",
+        registry: "here",
+        entries: [
+            .init(key: "cluster", value: ClusterIdentity(name: "ours", shardCount: 1, secret: "").json, revision: 1),
+            .init(key: "node/n1", value: [], revision: 5),
+        ]
+    )
+
+    private func objection(_ node: String, of cluster: String, at registry: String, revision: UInt64) -> String {
+        var hello = Hello(serverTimeMilliseconds: 0, limits: Limits(), node: node, serverVersion: "", mapEpoch: 0)
+        hello.cluster = cluster
+        hello.registry = Admission.hash(ofRegistry: registry)
+        hello.registryRevision = revision
+        return admission.objection(of: hello) ?? "none"
+    }
+
+    @Test func runningServersObject() {
+        #expect(objection("n2", of: "ours", at: "here", revision: 5) == "none")
+        #expect(objection("n1", of: "theirs", at: "there", revision: 6) == "none")
+        #expect(objection("n1", of: "ours", at: "here", revision: 5).contains("running already"))
+        #expect(objection("n2", of: "ours", at: "here", revision: 6).contains("has lost writes"))
+        #expect(objection("n2", of: "earlier", at: "here", revision: 1).contains("has lost writes"))
+        #expect(objection("n2", of: "", at: "", revision: 0).contains("stop all servers"))
+    }
+
+    @Test func aDiskThatIsNewerThanTheRegistryObjects() {
+        #expect(admission.objection(ofDisk: 5) == nil)
+        #expect(admission.objection(ofDisk: 6) != nil)
+    }
+}
