@@ -16,21 +16,27 @@ import Testing
         ]
     )
 
-    private func objection(_ node: String, of cluster: String, at registry: String, revision: UInt64) -> String {
+    private func objection(_ node: String, of cluster: String, revision: UInt64) -> String {
         var hello = Hello(serverTimeMilliseconds: 0, limits: Limits(), node: node, serverVersion: "", mapEpoch: 0)
         hello.cluster = cluster
-        hello.registry = Admission.hash(ofRegistry: registry)
         hello.registryRevision = revision
         return admission.objection(of: hello) ?? "none"
     }
 
     @Test func runningServersObject() {
-        #expect(objection("n2", of: "ours", at: "here", revision: 5) == "none")
-        #expect(objection("n1", of: "theirs", at: "there", revision: 6) == "none")
-        #expect(objection("n1", of: "ours", at: "here", revision: 5).contains("running already"))
-        #expect(objection("n2", of: "ours", at: "here", revision: 6).contains("has lost writes"))
-        #expect(objection("n2", of: "earlier", at: "here", revision: 1).contains("has lost writes"))
-        #expect(objection("n2", of: "", at: "", revision: 0).contains("stop all servers"))
+        #expect(objection("n2", of: "ours", revision: 5) == "none")
+        #expect(objection("n1", of: "theirs", revision: 6) == "none")
+        #expect(objection("n1", of: "ours", revision: 5).contains("running already"))
+        #expect(objection("n2", of: "ours", revision: 6).contains("has lost writes"))
+        #expect(objection("n2", of: "", revision: 0).contains("stop all servers"))
+    }
+
+    @Test func anEmptiedEtcdIsKnownUnderAnyAddress() {
+        var hello = Hello(serverTimeMilliseconds: 0, limits: Limits(), node: "n2", serverVersion: "", mapEpoch: 0)
+        hello.cluster = "ours"
+        hello.registry = Admission.hash(ofRegistry: "etcd://a:1/first")
+        #expect(Admission(node: "n1", registry: "etcd://b:1/first", entries: []).objection(of: hello) != nil)
+        #expect(Admission(node: "n1", registry: "etcd://a:1/second", entries: []).objection(of: hello) == nil)
     }
 
     @Test func aDiskThatIsNewerThanTheRegistryObjects() {

@@ -212,4 +212,13 @@ import Testing
             cluster.run(milliseconds: 20_000)
         }
     }
+
+    @Test(arguments: [false, true]) func recoverSaysThatTheOnlyCopyIsGivenUp(hasDisks: Bool) throws {
+        let (cluster, _) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) { $0.hasDisks = hasDisks }
+        for name in ["n1", "n2"] { cluster.crash(name) }
+        cluster.replaceDisk("n1")
+        cluster.start("n1")
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.recover(1, without: "n2", on: "n1").contains("all of its records are lost"))
+    }
 }

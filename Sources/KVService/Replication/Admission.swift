@@ -30,7 +30,7 @@ package struct Admission: Sendable {
         if hello.cluster.isEmpty { return "\(hello.node) is too old; \(Self.howToUpgrade)" }
         let cluster = entries.first { $0.key == "cluster" }.flatMap { ClusterIdentity(json: $0.value) }
         guard hello.cluster == cluster?.name else {
-            let isLost = hello.registry == Self.hash(ofRegistry: registry)
+            let isLost = cluster == nil && hello.registry == Self.hash(ofRegistry: registry)
             return isLost ? outdated("\(hello.node) runs in cluster \(hello.cluster), which it does not have") : nil
         }
         if hello.node == node {
@@ -51,7 +51,9 @@ package struct Admission: Sendable {
         "the registry \(registry) has lost writes: \(evidence); \(RegistryError.howToRepair)"
     }
 
+    /// Of etcd only the prefix counts: its members have many addresses.
     static func hash(ofRegistry location: String) -> UInt64 {
-        Array(location.utf8).withUnsafeBytes(RoutingHash.fingerprint)
+        let path = location.trimmingPrefix("etcd://").drop { $0 != "/" }
+        return Array(path.utf8).withUnsafeBytes(RoutingHash.fingerprint)
     }
 }

@@ -43,27 +43,30 @@ extension ReplicationCoordinator {
         guard map?.members(of: request.shard).contains(node) == true || replica.joined > 0 else {
             return no("no other node is to have shard \(request.shard): give it one in the shard map first")
         }
-        let holders = view.member(request.node) == nil ? view.recovering : view.members
-        let others = holders.filter { $0.node != request.node && !$0.isOutdated }
-            .filter { !replica.givenUp.contains($0.node) && (!ended.contains($0.process) || hasDisk($0.node)) }
-        return RecoverResponse(text: consequence(of: request, view, others), applies: true)
+        var without = replica
+        without.givenUp.insert(request.node)
+        return RecoverResponse(text: consequence(view, without), applies: true)
     }
 
-    /// - Parameter others: who else has all records.
-    private func consequence(of request: RecoverRequest, _ view: ShardView, _ others: [ShardView.Replica]) -> String {
-        let shard = "shard \(request.shard)"
-        if others.contains(where: { isInContact($0.node) && !isOver($0) }) {
-            return "\(shard) goes on with \(others.map(\.node).listed); nothing is lost"
+    /// What `decide` will do with the shard, in words.
+    private func consequence(_ view: ShardView, _ replica: Replica) -> String {
+        let shard = "shard \(replica.shard)"
+        let others = view.members.filter { !hasLostMemory($0, replica) }.map(\.node)
+        if others.contains(where: { $0 == node || isInContact($0) }) {
+            return "\(shard) goes on with \(others.listed); nothing is lost"
         }
-        if !others.isEmpty {
-            return "\(shard) goes on with the disk of \(others.map(\.node).listed): what was written in the last "
-                + "second before its end may be lost"
+        let awaited = others.isEmpty ? awaitedDisks(of: view, replica) : others
+        if !awaited.isEmpty { return "\(shard) then waits for \(awaited.listed): what is not there is lost" }
+        let complete = completeDisks(of: view, replica).map(\.node)
+        if !complete.isEmpty {
+            return "\(shard) goes on with the disk of \(complete.listed): what was written in the last second "
+                + "before its end may be lost"
         }
-        let older = olderDisks(of: view, replicas[request.shard - 1]).map(\.node)
+        let older = olderDisks(of: view, replica).map(\.node)
         if older.isEmpty {
             return "no other node has a copy of \(shard): it begins EMPTY, and all of its records are lost"
         }
         return "no other node has all records of \(shard): it goes on with OLDER ones, from the disk of "
-            + "\(older.listed), and what was written later is lost"
+            + "\(older.listed), or EMPTY if there are none; what was written later is lost"
     }
 }

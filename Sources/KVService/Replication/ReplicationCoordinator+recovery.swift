@@ -5,10 +5,12 @@ extension ReplicationCoordinator {
     /// Silence, or a refused connection, never means that memory was lost; nor does the end of a process that has a
     /// disk.
     func isLost(_ view: ShardView, _ replica: Replica) -> Bool {
-        view.members.allSatisfy { member in
-            registrations[member.node]?.incarnation ?? 0 > member.incarnation
-                || ended.contains(member.process) && !hasDisk(member.node) || replica.givenUp.contains(member.node)
-        }
+        view.members.allSatisfy { hasLostMemory($0, replica) }
+    }
+
+    func hasLostMemory(_ member: ShardView.Replica, _ replica: Replica) -> Bool {
+        registrations[member.node]?.incarnation ?? 0 > member.incarnation
+            || ended.contains(member.process) && !hasDisk(member.node) || replica.givenUp.contains(member.node)
     }
 
     func hasDisk(_ name: String) -> Bool { registrations[name]?.node.disk != nil }
@@ -59,7 +61,7 @@ extension ReplicationCoordinator {
     }
 
     /// The members' disks that have all durable writes.
-    private func completeDisks(of view: ShardView, _ replica: Replica) -> [ShardView.Replica] {
+    func completeDisks(of view: ShardView, _ replica: Replica) -> [ShardView.Replica] {
         let disks = disks(of: view, replica).filter { !$0.isOutdated }
         // What a disk lacks may be the tombstones of what it has.
         let whole = disks.filter { registrations[$0.node]?.node.disk?.state == .whole }

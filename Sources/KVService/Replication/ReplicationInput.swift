@@ -86,7 +86,7 @@ package struct RecordLoss: Sendable, Hashable {
     package var text: String {
         disks.isEmpty
             ? "began empty, since \(nodes.listed) lost the records"
-            : "went on with older records, from the disk of \(disks.listed), since \(nodes.listed) lost the newer ones"
+            : "went on with older records, if the disk of \(disks.listed) had any, since \(nodes.listed) lost records"
     }
 }
 

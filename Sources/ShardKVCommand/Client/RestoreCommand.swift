@@ -9,7 +9,8 @@ struct RestoreCommand: AsyncParsableCommand {
         abstract: "Set all values of backups, or of stopped nodes' data directories, in a running cluster.",
         discussion: """
             The cluster may have any number of nodes and shards. Of a key that is in several directories the newest value \
-            counts, and what was deleted there stays away. Times to live end when they would have ended. Values that the cluster has \
+            counts. A directory that is over a minute older than the others may bring deleted keys back. \
+            Times to live end when they would have ended. Values that the cluster has \
             under the same keys are overwritten, unless --if-absent is given.
 
             EXAMPLES
