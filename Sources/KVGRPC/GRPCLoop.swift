@@ -229,6 +229,11 @@ final class GRPCLoop {
             }
             return
         }
+        if callGuard != nil, gauges.connectionCount.load(ordering: .relaxed) >= configuration.maxConnections {
+            // The oldest client without a token makes room.
+            let strangers = clients.values.filter { !$0.http2.isTrusted }
+            if let oldest = strangers.min(by: { $0.http2.number < $1.http2.number }) { close(oldest) }
+        }
         guard gauges.connectionCount.load(ordering: .relaxed) < configuration.maxConnections else {
             _ = Glibc.close(socket)
             return

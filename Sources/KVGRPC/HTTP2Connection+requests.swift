@@ -71,7 +71,8 @@ extension HTTP2Connection {
         guard let endpoint = call.endpoint else {
             return fail(call, RPCError(.unimplemented, "this server knows no such method"))
         }
-        if let refusal = refusal(of: endpoint) { fail(call, refusal) }
+        if let refusal = refusal(of: endpoint) { return fail(call, refusal) }
+        if case .store = endpoint { isTrusted = true }
     }
 
     /// Health and reflection tell nothing that is secret, and Kubernetes asks for health without TLS. All else is

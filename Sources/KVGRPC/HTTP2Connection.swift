@@ -44,6 +44,8 @@ final class HTTP2Connection {
     var now: UInt64 = 0
     /// The client has shown that it speaks HTTP/2.
     var isEstablished = false
+    /// A call of the store was allowed here.
+    var isTrusted = false
 
     init(number: UInt64, limits: Limits, callGuard: (any CallGuard)? = nil) {
         self.number = number

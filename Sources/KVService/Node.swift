@@ -46,6 +46,8 @@ package final class Node: Sendable {
     private let publications: Mutex<[Publication?]>
     let reigns: Mutex<[Reign]>
     let pacer: Mutex<CopyPacer>
+    /// What is on its way to other replicas.
+    let spreadingBytes = Atomic(0)
     let spreading = Mutex(Spreading())
     /// For writes that are carried to another node.
     let stamper: Mutex<VersionStamper>

@@ -62,4 +62,15 @@ struct SecurityTests {
         #expect(client.isAtEnd)
         #expect(try server.get("here").status == "3")
     }
+
+    @Test func clientsWithoutATokenMakeRoom() throws {
+        let server = try GRPCTestServer(isGuarded: true) { ($0.maxConnections, $0.threadCount) = (2, 1) }
+        func status(_ client: HTTP2Probe, _ token: String) -> String? {
+            client.answer(to: client.send("/kv.Kv/Get", Self.get, [("authorization", "Bearer \(token)")])).status
+        }
+        let (first, stranger) = (try HTTP2Probe(server.address), try HTTP2Probe(server.address))
+        #expect(status(first, "right") == "0" && status(stranger, "wrong") == "16")
+        #expect(status(try HTTP2Probe(server.address), "right") == "0" && status(first, "right") == "0")
+        #expect(status(stranger, "wrong") == nil)
+    }
 }

@@ -8,6 +8,8 @@ extension Node {
     private static let retryMilliseconds: UInt64 = 10
     /// How long the others may take a committed record for one that may not be.
     private static let flushMilliseconds: UInt64 = 2
+    /// With more than this under way, a message travels as a large value does.
+    private static let bulkBytes = 1 << 20
 
     /// The size at which a message ends, unless its only record is larger.
     private var messageBytes: Int { min(256 << 10, limits.maxPayloadBytes - StoreRequest.partBytes) }
@@ -67,10 +69,12 @@ extension Node {
             tell(name, committed: request.committed)
             request.committed = []
         }
-        let isLarge = rounds[rounds.startIndex].bytes > messageBytes
+        let bytes = rounds.reduce(0) { $0 + $1.bytes }
+        let isLarge = spreadingBytes.add(bytes, ordering: .relaxed).newValue > Self.bulkBytes
         let timeout = isLarge ? times.bulk : isDurable ? times.flush : times.silence
         if timeout > times.silence { watchView(of: Array(rounds), until: now + timeout) }
         surroundings.send(request, to: name, timeoutMilliseconds: UInt32(timeout)) { result in
+            self.spreadingBytes.subtract(bytes, ordering: .relaxed)
             switch result {
             case .success(let response):
                 let places = Set(response.refused)
