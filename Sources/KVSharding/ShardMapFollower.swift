@@ -63,7 +63,7 @@ package struct ShardMapFollower: Sendable {
         )
         if let map {
             var faults = ShardMap.checkSuccession(of: map, by: next)
-            // The number in force may be above the map's own: taken from a file's time, or adopted from a peer.
+            // The number in force may be above the map's own: taken from a file's time.
             if number <= epoch && !faults.contains(where: { $0.place == "epoch" }) {
                 faults.append(ShardMap.epochFault(number, inForce: epoch))
             }
@@ -74,13 +74,6 @@ package struct ShardMapFollower: Sendable {
         return .changed(next, epoch: number)
     }
 
-    /// Takes over the number that a peer gives to the map in force, so that processes that saw its file at different
-    /// times agree. Only a higher one, and only for a map without an epoch of its own.
-    ///
-    /// - Returns: whether `epoch` rose.
-    package mutating func adopt(epoch announced: UInt64, fingerprint: UInt64) -> Bool {
-        guard let map, map.epoch == nil, announced > epoch, fingerprint == map.fingerprint else { return false }
-        epoch = announced
-        return true
-    }
+    /// The last map did not come into force, so the next one need not follow from it.
+    package mutating func forgetMap() { map = nil }
 }

@@ -190,6 +190,17 @@ extension ProcessTests {
             #expect(try await cluster.set("k", "v").exitCode == 0)
             #expect(try await cluster.get("k").text == "v")
         }
+
+        @Test func aMapThatWasRefusedAtTheStartCanBeCorrected() async throws {
+            let cluster = try Cluster(nodes: 1, shards: [[1], [1]])
+            try await cluster.waitReady()
+            try await cluster.stopAll(SIGTERM)
+            try cluster.writeMap([[1]])
+            try cluster.start("n1")
+            try await eventually("it is refused") { cluster.logs.contains("is refused") }
+            try cluster.writeMap([[1], [1]])
+            try await cluster.waitReady()
+        }
     }
 }
 

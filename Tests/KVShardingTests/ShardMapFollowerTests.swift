@@ -110,22 +110,6 @@ import Testing
         #expect(try observe(Self.text("n1")) == changed(Self.text("n1"), epoch: 1000))
     }
 
-    @Test mutating func aPeersHigherNumberForTheSameMapIsAdopted() throws {
-        _ = observe(Self.text("n1"))
-        let fingerprint = try map(Self.text("n1")).fingerprint
-        let answers = [
-            follower.adopt(epoch: 1500, fingerprint: fingerprint + 1),
-            follower.adopt(epoch: 900, fingerprint: fingerprint),
-            follower.adopt(epoch: 1500, fingerprint: fingerprint),
-        ]
-        #expect(answers == [false, false, true])
-        #expect(follower.epoch == 1500)
-        #expect(try observe(Self.text("n2"), modified: 1200) == changed(Self.text("n2"), epoch: 1501))
-        _ = observe(Self.text("n1", epoch: 2000))
-        let adopted = follower.adopt(epoch: 3000, fingerprint: fingerprint)
-        #expect(!adopted, "the map has a number of its own")
-    }
-
     /// A refused file is over when the good content is back, though nothing has changed since.
     @Test mutating func theSameContentAfterARefusalIsRestored() {
         _ = observe(Self.text("n1"))

@@ -128,6 +128,7 @@ final class NodeServer: Service {
             )
         }
         if !mapError.isEmpty {
+            self.file.withLock { $0.follower.forgetMap() }
             logger.error("\(configuration.shardMapPath) is refused, the map in force stays: \(mapError)")
         }
 
@@ -356,7 +357,9 @@ final class NodeServer: Service {
                 case .isOld(let why):
                     node.setMapError("")
                     logger.notice("the changed shard map has no effect: \(why)")
-                case .refused(let why): refuse(why)
+                case .refused(let why):
+                    file.withLock { $0.follower.forgetMap() }
+                    refuse(why)
                 }
                 return
             } catch {
