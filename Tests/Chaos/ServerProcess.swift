@@ -53,10 +53,11 @@ final class ServerProcess: Sendable {
         }
     }
 
-    /// Starts a second process of the node, which has to take the place of the first.
+    /// Starts a second process of the node, which cannot reach the first and has to take its place.
     func replace() async throws {
         let first = release()
         defer { first?.signal(SIGKILL) }
+        proxy.lead(to: nil)
         try await start()
         if await first?.wait() == false { throw ChaosError("\(node) goes on beside its second process") }
     }

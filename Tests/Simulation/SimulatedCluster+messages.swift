@@ -36,9 +36,10 @@ extension SimulatedCluster {
             return
         }
         // What comes twice is executed twice, but only the first answers: TCP repeats nothing, so that no error can
-        // overtake the answer of what was executed.
+        // overtake the answer of what was executed. For the same reason only a client repeats its write: a copy could
+        // succeed after the first was refused.
         var hasArrived = false
-        transmit(Link(sender, name), mayRepeat: !Self.needsStamp(request)) { [self] in
+        transmit(Link(sender, name), mayRepeat: !(request is any MutationRequest)) { [self] in
             guard lives(connected) else {
                 if !darkMachines.contains(name) { fail(.indeterminate, "the connection to \(name) is lost") }
                 return
@@ -63,11 +64,6 @@ extension SimulatedCluster {
                 }
             }
         }
-    }
-
-    /// Executed twice, it would be two writes.
-    private static func needsStamp<Request: RequestMessage>(_ request: Request) -> Bool {
-        (request as? any MutationRequest)?.version.isNone ?? false
     }
 
     private func transmit(_ link: Link, mayRepeat: Bool = false, _ arrive: @escaping () -> Void) {
