@@ -41,7 +41,7 @@ swift build --build-tests "${checks[@]}"
 export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
 if [ -n "$quick" ]; then
     step "tests without processes"
-    swift test "${checks[@]}" --skip 'IntegrationTests|KVRegistryTests'
+    swift test "${checks[@]}" --no-parallel --skip 'IntegrationTests|KVRegistryTests'
     exit
 fi
 
@@ -80,4 +80,5 @@ step "all tests"
 provide_etcd
 provide_prometheus
 # Short chaos runs among them, and the rules left out that they have to notice.
-SHARDKV_CHAOS=1 swift test "${checks[@]}"
+# One at a time: tests with deadlines must not wait for a core behind those that compute.
+SHARDKV_CHAOS=1 swift test "${checks[@]}" --no-parallel
