@@ -40,6 +40,7 @@ final class Faults {
         cluster.repairRegistry()
         cluster.memoryLimits = [:]
         cluster.mendDisks()
+        cluster.hasSlowUpkeep = false
         for name in scenario.nodes {
             cluster.processes[name]?.liftLimit()
             cluster.endTwin(name)

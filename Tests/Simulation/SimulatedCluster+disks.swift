@@ -16,6 +16,11 @@ extension SimulatedCluster {
     func writeToDisk(_ name: String, _ process: SimulatedProcess) {
         guard let log = process.log else { return }
         flush(process)
+        guard hasSlowUpkeep else {
+            while log.tidy() {}
+            while process.node.advanceCheckpoint() {}
+            return
+        }
         // One step at a time, with requests between them.
         _ = process.node.advanceCheckpoint(
             isWanted: random.chance(unaskedCheckpoints?.contains(name) == false ? 0 : 0.02)

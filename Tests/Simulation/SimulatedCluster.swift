@@ -38,6 +38,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var isAlwaysDurable = true
     /// Nodes that make checkpoints now and then though nothing needs them; nil = all.
     package var unaskedCheckpoints: Set<String>?
+    /// Checkpoints take seconds, so that faults meet them. Otherwise they run without a pause, as in a server.
+    var hasSlowUpkeep = true
     /// What copies of shards have brought to all nodes.
     package internal(set) var copiedRecords = 0
     var disks: [String: SimulatedDisk] = [:]

@@ -221,4 +221,15 @@ import Testing
         cluster.run(milliseconds: 3000)
         #expect(cluster.recover(1, without: "n2", on: "n1").contains("all of its records are lost"))
     }
+
+    @Test func aNodeThatHasJustComeBackIsNotGivenUp() throws {
+        let (cluster, _) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) { $0.hasDisks = true }
+        cluster.cutPower(["n1", "n2"])
+        cluster.start("n1")
+        cluster.run(milliseconds: 3000)
+        cluster.cut(Link("n1", "n2"), holds: true)
+        cluster.start("n2")
+        cluster.run(milliseconds: 50)
+        #expect(cluster.recover(1, without: "n2", on: "n1").contains("has just started"))
+    }
 }

@@ -30,12 +30,13 @@ extension ReplicationCoordinator {
     }
 
     private mutating func take(_ registration: NodeRegistration, of name: String, incarnation number: UInt64) {
-        registrations[name] = Registration(node: registration, incarnation: number)
+        registrations[name] = Registration(node: registration, incarnation: number, learnedAt: now)
         if name == node {
             if registration.process == process { incarnation = number } else if incarnation > 0 { isReplaced = true }
             markAll()
         } else {
             _ = peer(name)
+            for index in replicas.indices { replicas[index].givenUp.remove(name) }
             markShards(of: name)
         }
     }

@@ -40,6 +40,9 @@ extension ReplicationCoordinator {
         if isInContact(request.node) || request.node == node {
             return no("\(request.node) is there and answers; nothing to do")
         }
+        if let registration = registrations[request.node], now < registration.learnedAt + times.silence {
+            return no("\(request.node) or \(node) has just started: see shardkv status in a second")
+        }
         guard map?.members(of: request.shard).contains(node) == true || replica.joined > 0 else {
             return no("no other node is to have shard \(request.shard): give it one in the shard map first")
         }

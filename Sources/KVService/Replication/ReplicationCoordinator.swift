@@ -15,6 +15,7 @@ struct ReplicationCoordinator: Sendable {
         var node: NodeRegistration
         /// The entry's revision.
         var incarnation: UInt64
+        var learnedAt: UInt64
     }
 
     let node: String
