@@ -72,10 +72,15 @@ struct SimulateCommand: AsyncParsableCommand {
         if !bad.isEmpty { throw ExitCode(1) }
     }
 
+    /// Random histories seldom need these. Tests/SimulationTests has a schedule for each that fails without it.
+    private static let rulesWithStories: Set<Ablation> = [
+        .lease, .sentAt, .twins, .wait, .newWait, .regrant, .copyView, .kept, .diskIncarnation, .tombstones, .admission,
+    ]
+
     /// The checker is checked: it has to notice servers that break any rule.
     private func leaveOutEachRule() async throws {
         var missed: [String] = []
-        for rule in Ablation.allCases {
+        for rule in Ablation.allCases where !Self.rulesWithStories.contains(rule) {
             var count = 0
             var found: SimulatedHistory.Report?
             await forEachHistory(without: [rule]) { report in

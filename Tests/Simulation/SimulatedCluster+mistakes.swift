@@ -1,4 +1,4 @@
-internal import KVRegistry
+package import KVRegistry
 internal import KVService
 internal import KVSharding
 internal import KVWire
@@ -38,7 +38,7 @@ extension SimulatedCluster {
 
     /// R12 needs a running server, and that each one has seen something newer than the backup.
     /// - Returns: false = that is not so, and nothing happened.
-    func restoreRegistry(_ backup: RegistryTable) -> Bool {
+    package func restoreRegistry(_ backup: RegistryTable) -> Bool {
         guard registry.lost == nil, twins.isEmpty, !processes.isEmpty,
             processes.values.allSatisfy({ hello(of: $0).registryRevision > backup.revision })
         else { return false }

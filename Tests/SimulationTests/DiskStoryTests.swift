@@ -52,9 +52,10 @@ import Testing
     }
 
     /// R14: what a node had of a shard before it left must not return.
-    @Test func aShardThatReturnsHasNothingOld() throws {
+    @Test(arguments: [false, true]) func aShardThatReturnsHasNothingOld(isRuleOff: Bool) throws {
         let (cluster, _) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
             $0.hasDisks = true
+            $0.ablations = isRuleOff ? [.kept] : []
             $0.unaskedCheckpoints = ["n1"]
         }
         #expect(cluster.set("key", "value", on: "n1") == "done")
@@ -69,13 +70,14 @@ import Testing
         cluster.cutPower(["n1", "n2"])
         restart(cluster, ["n1", "n2"])
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(both) }, story(cluster))
-        #expect(cluster.get("key", on: "n1") == "nothing", story(cluster))
+        #expect(cluster.get("key", on: "n1") == (isRuleOff ? "value" : "nothing"), story(cluster))
     }
 
     /// R14: tombstones wait for a disk that does not take them.
-    @Test func aDiskThatFailsBringsNothingBack() throws {
+    @Test(arguments: [false, true]) func aDiskThatFailsBringsNothingBack(isRuleOff: Bool) throws {
         let (cluster, map) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
             $0.hasDisks = true
+            $0.ablations = isRuleOff ? [.tombstones] : []
             $0.isAlwaysDurable = false
         }
         #expect(cluster.set("key", "value", on: "n1") == "done")
@@ -87,7 +89,7 @@ import Testing
         cluster.mendDisks()
         restart(cluster, ["n1", "n2"])
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
-        #expect(cluster.get("key", on: "n1") == "nothing", story(cluster))
+        #expect(cluster.get("key", on: "n1") == (isRuleOff ? "value" : "nothing"), story(cluster))
     }
 
     /// R10: an empty disk in the place of a full one is a loss, and is told.

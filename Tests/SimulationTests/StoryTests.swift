@@ -103,4 +103,18 @@ import Testing
         for node in nodes { node.beginDraining() }
         #expect(cluster.run(atMost: 1000) { !nodes.contains(where: \.isHandoverPending) })
     }
+
+    /// R12: by the backup, n1 alone had the shard, and has lost it.
+    @Test(arguments: [false, true]) func anOldRegistryBeginsNoShardEmpty(isRuleOff: Bool) throws {
+        let (cluster, _) = try makeCluster([["n1"]], ["n1", "n2"]) { $0.ablations = isRuleOff ? [.admission] : [] }
+        let backup = cluster.registry.table
+        let next = try makeMap([["n2"]])
+        cluster.publish(next)
+        #expect(cluster.run(atMost: 3000) { cluster.isSettled(next) })
+        cluster.crash("n1")
+        #expect(cluster.restoreRegistry(backup))
+        cluster.start("n1")
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.losses.isEmpty == !isRuleOff)
+    }
 }

@@ -14,8 +14,6 @@ package enum Ablation: String, Sendable, CaseIterable {
     case lease
     /// R7: a grant counts from its arrival.
     case sentAt = "sent-at"
-    /// R7: replicas that do not know the newest view get grants.
-    case behind
     /// R7: a grant of any process of a node counts for that node's replica.
     case twins
     /// R8: a silent member is dropped though it may still read.

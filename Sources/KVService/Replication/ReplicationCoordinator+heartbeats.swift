@@ -152,7 +152,7 @@ extension ReplicationCoordinator {
             }
         }
         // R7: no grant for a replica that may not know who the others are.
-        let isRefused = isBehind && !ablations.contains(.behind) || peers[index].dropCount > 0 || isSilent(index)
+        let isRefused = isBehind || peers[index].dropCount > 0 || isSilent(index)
         // R8: the earlier process of a node is about to be dropped.
         if isRefused || request.incarnation < registrations[request.node]?.incarnation ?? 0 { return }
         response.isGranted = true

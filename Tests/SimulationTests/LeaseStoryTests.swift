@@ -1,0 +1,65 @@
+import KVService
+import Simulation
+import Testing
+
+/// Schedules that random histories seldom draw. In each, n2 answers with an old value only if one rule is left out.
+@Suite struct LeaseStoryTests {
+    private func cluster(_ owners: [String], _ nodes: [String], without rule: Ablation?) throws -> SimulatedCluster {
+        let (cluster, _) = try makeCluster([owners], nodes) {
+            $0.ablations = rule.map { [$0] } ?? []
+            $0.network.conditions.delayMilliseconds = 1...2
+        }
+        #expect(cluster.set("key", "old", on: "n1") == "done")
+        cluster.run(milliseconds: 2000)
+        return cluster
+    }
+
+    private func cutOffN2(_ cluster: SimulatedCluster) {
+        cluster.registry.cutOff = ["n2"]
+        for link in [Link("n1", "n2"), Link("n2", "n1")] { cluster.cut(link, holds: false) }
+    }
+
+    private func isN2Stale(_ cluster: SimulatedCluster, afterViews count: Int) -> Bool {
+        let views = cluster.viewCount + count
+        #expect(cluster.run(atMost: 5000) { cluster.viewCount >= views })
+        cluster.run(milliseconds: 50)
+        #expect(cluster.set("key", "new", on: "n1") == "done")
+        return cluster.get("key", on: "n2") == "old"
+    }
+
+    /// R7, R8
+    @Test(arguments: [nil, Ablation.lease, .wait]) func aDroppedReplicaHasNoLease(without rule: Ablation?) throws {
+        let cluster = try cluster(["n1", "n2"], ["n1", "n2"], without: rule)
+        cutOffN2(cluster)
+        #expect(isN2Stale(cluster, afterViews: 1) == (rule != nil))
+    }
+
+    /// R7
+    @Test(arguments: [nil, Ablation.sentAt]) func aLateGrantIsShorter(without rule: Ablation?) throws {
+        let cluster = try cluster(["n1", "n2"], ["n1", "n2"], without: rule)
+        cluster.network.slow[Link("n1", "n2")] = 400...400
+        cluster.run(milliseconds: 260)
+        cutOffN2(cluster)
+        #expect(isN2Stale(cluster, afterViews: 1) == (rule != nil))
+    }
+
+    /// R8: n3 joins, becomes a member and drops n2, which never had a grant of n3.
+    @Test(arguments: [nil, Ablation.newWait]) func aNewMemberWaitsForOthersGrants(without rule: Ablation?) throws {
+        let cluster = try cluster(["n1", "n2"], ["n1", "n2", "n3"], without: rule)
+        cluster.network.refused = [Link("n2", "n3")]
+        cluster.run(milliseconds: 2000)
+        cutOffN2(cluster)
+        cluster.network.refused.insert(Link("n3", "n2"))
+        cluster.publish(try makeMap([["n1", "n2", "n3"]]))
+        #expect(isN2Stale(cluster, afterViews: 3) == (rule != nil))
+    }
+
+    /// R9: n1 does not hear that n2 joins, and goes on alone.
+    @Test(arguments: [nil, Ablation.copyView]) func aCopyComesFromAMemberThatKnowsOfIt(without rule: Ablation?) throws {
+        let cluster = try cluster(["n1"], ["n1", "n2"], without: rule)
+        cluster.registry.cutOff = ["n1"]
+        cluster.network.refused = [Link("n1", "n2")]
+        cluster.publish(try makeMap([["n1", "n2"]]))
+        #expect(isN2Stale(cluster, afterViews: 1) == (rule != nil))
+    }
+}
