@@ -21,7 +21,7 @@ extension Node {
         table[shard] = ShardWord(store, ReplicaRole())
         _ = Unmanaged.passRetained(store)
         // Only now, so that a checkpoint meets it in one of the two places.
-        if found != nil { log?.removeFound(shard) } else { whenKept(shard) {} }
+        if found != nil { log?.removeFound(shard) } else { whenKept(shard, since: diskLosses) { _ in } }
     }
 
     /// Changes what requests may do. When this returns, none acts by what held before.

@@ -234,4 +234,20 @@ import Testing
         cluster.run(milliseconds: 50)
         #expect(cluster.recover(1, without: "n2", on: "n1").contains("has just started"))
     }
+
+    /// R14: as the last member, n2 would be the only disk that counts.
+    @Test func aNodeWhoseDiskFailsBecomesNoMember() throws {
+        let (cluster, _) = try makeCluster([["n1"]], ["n1", "n2"]) { $0.hasDisks = true }
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+        cluster.setDiskFaults("n2", failures: 1, isFull: false)
+        let next = try makeMap([["n2"]])
+        cluster.publish(next)
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.processes["n2"]?.node.state(of: 1) == .joining)
+        cluster.mendDisks()
+        #expect(cluster.run(atMost: 10_000) { cluster.isSettled(next) }, story(cluster))
+        cluster.cutPower(["n2"])
+        cluster.start("n2")
+        #expect(cluster.run(atMost: 10_000) { cluster.get("key", on: "n2") == "value" }, story(cluster))
+    }
 }

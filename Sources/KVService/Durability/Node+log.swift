@@ -38,11 +38,20 @@ extension Node {
         }
     }
 
-    /// Calls back when this node's disk would bring back what its memory has of a shard, and nothing else. A disk that
-    /// fails holds up nothing, unless it has outdated records of the shard.
-    func whenKept(_ shard: Int, _ completion: @escaping @Sendable () -> Void) {
-        guard let log, !ablations.contains(.kept) else { return completion() }
-        log.whenFlushed(shard, lossCount: 0) { _ in completion() }
+    /// How often this node's disk has dropped records.
+    var diskLosses: Int { log?.records.lossCount ?? 0 }
+
+    /// R14: calls back when this node's disk would bring back what its memory has of a shard, and nothing else. While
+    /// the disk fails or is full, that waits.
+    /// - Parameters:
+    ///   - losses: `diskLosses` before the first record that matters.
+    ///   - completion: false = the disk works, but has dropped records: they have to come again.
+    func whenKept(_ shard: Int, since losses: Int, _ completion: @escaping @Sendable (_ isKept: Bool) -> Void) {
+        guard let log, !ablations.contains(.kept) else { return completion(true) }
+        log.whenFlushed(shard, lossCount: losses) { [self] isKept in
+            if isKept || log.records.state.takesLiveRecords { return completion(isKept) }
+            surroundings.after(milliseconds: times.heartbeat) { self.whenKept(shard, since: losses, completion) }
+        }
     }
 
     /// How far a disk may be behind before tombstones wait for it.

@@ -17,6 +17,7 @@ extension Node {
 
     func copy(_ shard: Int, joined: UInt64, from source: String) {
         let target = Target(shard: shard, generation: generation(of: shard))
+        let losses = diskLosses
         condition.withLock { $0.copies[shard] = CopyProgress(source: source, startedAt: surroundings.now) }
         let page = CopyPage(shard: shard, view: joined, maxPageBytes: copyOptions.pageBytes)
         @Sendable func ask(_ page: CopyPage, _ take: @escaping @Sendable (Result<CopyResponse, RPCError>) -> Void) {
@@ -31,8 +32,14 @@ extension Node {
         }
         @Sendable func end(_ result: Result<Void, RPCError>) {
             condition.withLock { $0.copies[shard] = nil }
-            @Sendable func tell() { step(.copied(shard: shard, joined: joined, result)) }
-            if case .success = result { whenKept(shard, tell) } else { tell() }
+            guard case .success = result else {
+                step(.copied(shard: shard, joined: joined, result))
+                return
+            }
+            whenKept(shard, since: losses) { isKept in
+                let dropped = RPCError(.dataLoss, "the disk of \(self.name) has dropped records of the copy")
+                self.step(.copied(shard: shard, joined: joined, isKept ? result : .failure(dropped)))
+            }
         }
         if let log, let found = log.found(shard) {
             return DifferenceCopy(self, log, shard, found, ask: ask, end: end).run(page)
@@ -55,6 +62,7 @@ extension Node {
     func gather(_ shard: Int, view: UInt64, from name: String, isOfDisk: Bool) {
         if name == self.name { return mergeFound(shard, view: view) }
         let target = Target(shard: shard, generation: generation(of: shard))
+        let losses = diskLosses
         @Sendable func askPage(_ token: [UInt8], isLarge: Bool = false) {
             let page = CopyPage(
                 shard: shard,
@@ -68,7 +76,9 @@ extension Node {
                 switch self.take(result, into: target) {
                 case .success(let response) where !response.nextPageToken.isEmpty: askPage(response.nextPageToken)
                 case .success where isOfDisk:
-                    self.whenKept(shard) { self.step(.gathered(shard: shard, view: view, node: name, isDone: true)) }
+                    self.whenKept(shard, since: losses) {
+                        self.step(.gathered(shard: shard, view: view, node: name, isDone: $0))
+                    }
                 case .success: self.step(.gathered(shard: shard, view: view, node: name, isDone: true))
                 case .failure(let error) where error.reason == .indeterminate && !isLarge: askPage(token, isLarge: true)
                 case .failure: self.step(.gathered(shard: shard, view: view, node: name, isDone: false))
@@ -99,7 +109,9 @@ extension Node {
             log?.removeFound(shard)
             reclamation.retire(found)
         }
-        whenKept(shard) { self.step(.gathered(shard: shard, view: view, node: self.name, isDone: isDone)) }
+        whenKept(shard, since: diskLosses) { _ in
+            self.step(.gathered(shard: shard, view: view, node: self.name, isDone: isDone))
+        }
     }
 
     /// Merges a page: the greatest version of each key stays.
