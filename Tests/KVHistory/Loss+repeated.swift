@@ -23,7 +23,8 @@ extension Loss {
             operation.outcome = .unknown
             // It may have expired since the first time.
             operation.ttlMilliseconds = min(1, operation.ttlMilliseconds)
-            operation.action = .write(Self.again(value, after: loss), condition)
+            // An older disk brings a record back, whatever its condition was.
+            operation.action = .write(Self.again(value, after: loss), leavesOlder ? .none : condition)
             operation.span.begin = max(operation.span.begin, loss.begin)
             separated.append(operation)
         }
