@@ -43,6 +43,17 @@ extension DiskFile {
     func write(_ bytes: [UInt8], at position: Int) throws(DiskError) {
         try bytes.span.bytes.withUnsafeBytes { (buffer) throws(DiskError) in try write([buffer], at: position) }
     }
+
+    /// Brings bytes that can be read to the disk. A flush alone skips those whose earlier flush has failed.
+    func writeAgain(_ range: Range<Int>) throws(DiskError) {
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: range.count, alignment: 1)
+        defer { buffer.deallocate() }
+        if !range.isEmpty {
+            let count = try read(into: buffer, at: range.lowerBound)
+            try write([UnsafeRawBufferPointer(rebasing: buffer[..<count])], at: range.lowerBound)
+        }
+        try flush()
+    }
 }
 
 /// What a disk refused to do.

@@ -119,8 +119,8 @@ package final class Recovery: Sendable {
         let names = try disk.names()
         var manifest = manifest
         // A killed process leaves writes that were read just now, and that a power cut could still take.
-        for file in manifest.files where file.end == nil && names.contains(file.name) {
-            try disk.open(file.name, room: 0).flush()
+        for case (let file, let outcome?) in zip(manifest.files, state.withLock { $0.outcomes }) where file.end == nil {
+            try disk.open(file.name, room: 0).writeAgain(outcome.flushed..<outcome.end)
         }
         state.withLock { state in
             precondition(state.next > manifest.files.count, "the log starts before all files are loaded")

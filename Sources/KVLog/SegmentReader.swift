@@ -7,6 +7,8 @@ struct SegmentReader: ~Copyable {
         var tombstones = 0
         /// What counts of the file, in bytes.
         var end = SegmentHeader.size
+        /// How much of that had been flushed when its last frame was written.
+        var flushed = SegmentHeader.size
         /// What was on the disk and cannot be read any more.
         var damaged: [Range<Int>] = []
     }
@@ -74,6 +76,7 @@ struct SegmentReader: ~Copyable {
             }
             next += header.recordBytes
         }
+        outcome.flushed = min(position, frame.flushed)
         outcome.end += frame.frameBytes
         return true
     }

@@ -105,4 +105,21 @@ import Testing
         #expect(log.flush(now: 0))
         #expect(try reload().rows["k"]?.value == "new")
     }
+
+    /// The system still shows what it failed to flush, and never writes it by itself.
+    @Test func whatTheNextProcessReadsAfterAFailedFlushOutlivesAPowerCut() throws {
+        for seed in 0..<200 as Range<UInt64> {
+            let disk = SimulatedDisk(seed: seed)
+            let log = try Loaded(disk).recovery.start(now: 0)
+            log.makeAppender().append(Row("k", "v", at: 1))
+            disk.setFaults { $0.failures = 0.5 }
+            _ = log.flush(now: 1)
+            disk.setFaults { $0.failures = 0 }
+            let before = try Loaded(disk)
+            _ = try before.recovery.start(now: 2)
+            disk.restart()
+            let after = try Loaded(disk)
+            try #require(after.faults.isEmpty && after.rows.keys == before.rows.keys, "seed \(seed)")
+        }
+    }
 }
