@@ -31,7 +31,7 @@ struct KeyChecker {
             let index = open.remove(at: place)
             addWrite(index, end: firstSeen(index)!)
         }
-        for index in open { addRemoval(operations[index]) }
+        for index in open { addRemoval(index, among: open) }
     }
 
     /// When somebody first saw what a write wrote.
@@ -66,16 +66,28 @@ struct KeyChecker {
     }
 
     /// A write that nobody saw: all that it can have done is to leave the key without a value.
-    private mutating func addRemoval(_ operation: Operation) {
-        guard case .write(let value, let condition) = operation.action else { return }
-        let isSet = value != nil
-        if isSet && operation.ttlMilliseconds == 0 { return }
-        let time = isSet ? earliestEnd(of: operation) : operation.span.begin
+    private mutating func addRemoval(_ index: Int, among unseen: [Int]) {
+        guard case .write(_, let condition) = operations[index].action,
+            let time = earliestRemoval(index, among: unseen)
+        else { return }
         switch condition {
         case .none: search.spareRemovals.append(time)
         case .absent: break
         case .value(let value): search.canVanish(number(value), from: time)
         }
+    }
+
+    /// When what a write wrote may be gone: by itself, or by other unseen writes that have it as their condition.
+    private func earliestRemoval(_ index: Int, among unseen: [Int]) -> UInt64? {
+        let operation = operations[index]
+        guard case .write(let value?, _) = operation.action else { return operation.span.begin }
+        let others = unseen.filter { $0 != index }
+        var times = others.compactMap { other -> UInt64? in
+            guard case .write(_, .value(value)) = operations[other].action else { return nil }
+            return earliestRemoval(other, among: others).map { max($0, operation.span.begin) }
+        }
+        if operation.ttlMilliseconds > 0 { times.append(earliestEnd(of: operation)) }
+        return times.min()
     }
 
     private mutating func expected(_ condition: Operation.Condition) -> Int? {

@@ -114,4 +114,12 @@ import Testing
         }
         #expect(violations(operations).isEmpty)
     }
+
+    @Test func aDeleteInDoubtMayFollowASetInDoubt() {
+        var delete = write(nil, 5...6, .unknown)
+        delete.action = .write(nil, .value(Array("b".utf8)))
+        let writes = [write("a", 0...1), write("b", 2...3, .unknown), delete]
+        #expect(violations(writes + [read(nil, 7...8)]).isEmpty)
+        #expect(!violations(writes + [read(nil, 3...4)]).isEmpty)
+    }
 }

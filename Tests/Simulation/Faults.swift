@@ -214,10 +214,10 @@ final class Faults {
         happened("recovery")
         let shard = random.number(1...scenario.shardCount)
         let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
-        cluster.recoveries.insert(shard)
+        cluster.recoveries[shard, default: 0] += 1
         cluster.send(request, from: name, to: name, timeoutMilliseconds: 1000) { [cluster] result in
             // It takes effect later, perhaps also without an answer.
-            if let response = try? result.get(), !response.applies { cluster.recoveries.remove(shard) }
+            if let response = try? result.get(), !response.applies { cluster.recoveries[shard]! -= 1 }
             cluster.log("recover shard \(shard) without \(node): \(result)")
         }
     }

@@ -58,8 +58,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// When processes ended, as instants.
     var ends: [UInt64: UInt64] = [:]
     package private(set) var losses: [Loss] = []
-    /// Shards that an operator may have given up.
-    package var recoveries: Set<Int> = []
+    /// How often an operator may have given up a node, by shard.
+    package var recoveries: [Int: Int] = [:]
     package private(set) var viewCount = 0
     /// What must not happen whatever becomes of the machines.
     package private(set) var faults: [String] = []
@@ -295,8 +295,11 @@ package final class SimulatedCluster: @unchecked Sendable {
         let leavesOlder = !view.recovering.isEmpty
         // The first one that merged them may have ended before it had all.
         let isAgain = leavesOlder && old.recovering.contains(where: \.isOutdated)
-        if hasDisks, !isAgain, recoveries.remove(shard) == nil {
-            return faults.append("shard \(shard) began empty though its records were on disks")
+        if hasDisks, !isAgain {
+            guard recoveries[shard, default: 0] > 0 else {
+                return faults.append("shard \(shard) began empty though its records were on disks")
+            }
+            recoveries[shard]! -= 1
         }
         let ends = old.members.map { self.ends[$0.process] }
         let living = zip(old.members, ends).filter { $0.1 == nil }.map(\.0.node)

@@ -95,6 +95,8 @@ package struct SimulatedHistory: Sendable {
         if cluster.run(atMost: 200 * lease, until: { cluster.isSettled(map) }) {
             report.replicasAfter = cluster.now - healedAt
             cluster.run(milliseconds: 2 * lease)
+            // Where a round trip may take half a lease, a replica may just have been dropped.
+            _ = cluster.run(atMost: 200 * lease) { cluster.isSettled(map) }
             report.failures += differences(cluster, map)
         } else {
             report.failures.append("not all replicas serve: \(unsettled(cluster, map))")
