@@ -117,4 +117,42 @@ import Testing
         cluster.run(milliseconds: 3000)
         #expect(cluster.losses.isEmpty == !isRuleOff)
     }
+
+    /// R6: n1 learns that it has handed over from a later view than that in which n2 asks it.
+    @Test func aPrimaryThatMissesAViewStillLeaves() throws {
+        let (cluster, _) = try makeCluster([["n1"]])
+        for owners in [["n1", "n2"], ["n1", "n2", "n3"]] {
+            cluster.publish(try makeMap([owners]))
+            cluster.run(milliseconds: 2000)
+        }
+        for name in ["n2", "n3"] { cluster.cut(Link(name, "n1"), holds: true) }
+        cluster.registry.delayMilliseconds = 10...10
+        let map = try makeMap([["n2"]])
+        cluster.publish(map)
+        cluster.registry.cutOff = ["n3"]
+        cluster.run(milliseconds: 15)
+        // n1 hands over, and the registry's answer is late.
+        cluster.registry.delayMilliseconds = 300...300
+        cluster.run(milliseconds: 10)
+        // The others hear of it at once, and n3 leaves.
+        (cluster.registry.delayMilliseconds, cluster.registry.cutOff) = (10...10, ["n1"])
+        cluster.publish(map)
+        let views = cluster.viewCount
+        #expect(cluster.run(atMost: 200) { cluster.viewCount > views })
+        cluster.registry.cutOff = []
+        cluster.run(milliseconds: 20)
+        cluster.mendAll()
+        #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
+    }
+
+    @Test func aNodeThatLeftByPlanJoinsAgainWithoutAPause() throws {
+        let (old, new) = (["n1", "n2", "n3"], ["n4"])
+        let (cluster, _) = try makeCluster(Array(repeating: old, count: 8), old + new)
+        cluster.registry.delayMilliseconds = 0...8
+        for round in 0..<4 {
+            let map = try makeMap(Array(repeating: round % 2 == 0 ? new : old, count: 8))
+            cluster.publish(map)
+            try #require(cluster.run(atMost: 900) { cluster.isSettled(map) }, "round \(round)")
+        }
+    }
 }

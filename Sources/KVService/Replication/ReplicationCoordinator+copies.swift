@@ -98,10 +98,9 @@ extension ReplicationCoordinator {
         mark(shard)
     }
 
+    /// - Parameter view: in which the next primary asked. This node may know only a later one.
     mutating func handedOver(_ shard: Int, view: UInt64) {
-        guard let known = replicas[shard - 1].view, view >= known.number, replicas[shard - 1].owesHandover else {
-            return
-        }
+        guard replicas[shard - 1].owesHandover, view > replicas[shard - 1].primarySince else { return }
         change(shard) { $0.owesHandover = false }
         mark(shard)
     }

@@ -99,6 +99,8 @@ extension ReplicationCoordinator {
             actions.append(.host(shard, fromDisk: isFromDisk, afterLoss: isAfterLoss))
         }
         if old.isCopying { copyCount -= 1 }
+        // A replica that failed pauses before it joins again. One that the map has moved does not.
+        let hasFailed = joined == 0 && old.joined > 0 && map?.members(of: shard).contains(node) == true
         change(shard) { [times, now] replica in
             var next = Replica(shard: shard)
             next.view = old.view
@@ -107,11 +109,11 @@ extension ReplicationCoordinator {
             next.isFromDisk = isFromDisk
             // Where the shard began empty there is nothing to copy.
             next.isComplete = joined > 0 && view.began == joined
-            if joined == 0 && old.joined > 0 {
+            if hasFailed {
                 let wasLong = old.memberSince > 0 && now > old.memberSince + times.rejoin.upperBound
                 next.joinPause =
                     wasLong ? 0 : min(times.rejoin.upperBound, max(times.rejoin.lowerBound, 2 * old.joinPause))
-                next.joinAt = old.memberSince > 0 && wasLong ? 0 : now + next.joinPause
+                next.joinAt = wasLong ? 0 : now + next.joinPause
             } else {
                 next.joinPause = old.joinPause
             }
