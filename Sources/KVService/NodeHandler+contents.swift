@@ -4,7 +4,7 @@ import KVWire
 
 extension NodeHandler {
     /// The work of one step of an answer, or of a page, in nanoseconds by estimate: others wait for so long.
-    static let stepBudget = 40_000
+    static let stepBudget = 15_000
     private static let maxPageBytes = 4 << 20
 
     /// Answers one page of a shard's records, or all of them.

@@ -6,7 +6,7 @@ extension ShardStore {
     /// first page to the last is visited at least once, whatever is written meanwhile.
     ///
     /// A page ends after the record with which its keys and values reach `maxBytes`, or once it did `budget`
-    /// nanoseconds of work by estimate (see `MaintenanceCost`; exceeded by at most one segment): it may be empty.
+    /// nanoseconds of work by estimate (see `MaintenanceCost`): it may be empty.
     /// Tombstones are visited only `withTombstones`. A live record whose deadline passed at `now` is not shown as live:
     /// with tombstones it is shown as an expired one, without them it is skipped. `visit` runs under the lock of a
     /// stripe: it copies what it needs, and calls nothing of this store.
@@ -145,7 +145,7 @@ struct ScanPage: ~Copyable {
             cost += MaintenanceCost.record + MaintenanceCost.memory(bytes: shown)
             let isLastOfHash =
                 index + 1 == candidateCount || candidates[index + 1].hash != candidates[index].hash
-            if isLastOfHash, bytes >= stepEnd { return candidates[index].hash }
+            if isLastOfHash, bytes >= stepEnd || cost >= budget { return candidates[index].hash }
         }
         return nil
     }

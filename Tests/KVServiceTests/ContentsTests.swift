@@ -31,7 +31,8 @@ import Testing
             pages += 1
         } while !token.isEmpty
         #expect(found.mapValues(\.value) == values)
-        #expect(pages == 1 || pageBytes > 0 && pageBytes < 1 << 20)
+        // A large page ends by the work of one step.
+        #expect(pageBytes == 0 ? pages == 1 : (pages <= 3) == (pageBytes == 1 << 20))
         for (key, record) in found {
             let metadata = try server.call(GetRequest(key: key, withMetadata: true))
             #expect(record.version == metadata.version && record.expiresAt == metadata.expiresAt)
