@@ -222,6 +222,7 @@ let package = Package(
             name: "KVServiceTests",
             dependencies: [
                 "Fuzzing", "KVCore", "KVWire", "KVSecurity", "KVSharding", "KVStorage", "KVRegistry", "KVService",
+                "KVLog", "SimulatedDisk",
             ],
             swiftSettings: settings
         ),

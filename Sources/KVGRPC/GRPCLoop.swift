@@ -186,7 +186,7 @@ final class GRPCLoop {
         let now = clock.milliseconds
         for answer in mailbox.take() {
             guard let client = clients[answer.connection] else { continue }
-            answer.frame.withUnsafeBytes { executor.deliver($0, to: client.http2, now: now) }
+            answer.frames.withUnsafeBytes { executor.deliver($0, to: client.http2, now: now) }
             answered[answer.connection] = client
         }
         for client in answered.values { advance(client) }

@@ -29,9 +29,9 @@ final class Mailbox: Sendable, LateAnswers {
     }
 
     /// The loop is woken for the first of several.
-    func send(_ late: [LateAnswer]) {
+    func send(_ answer: LateAnswer) {
         let isFirst = answers.withLock { answers in
-            defer { answers += late }
+            defer { answers.append(answer) }
             return answers.isEmpty
         }
         if isFirst { wake() }

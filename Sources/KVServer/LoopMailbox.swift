@@ -59,8 +59,8 @@ final class LoopMailbox: Sendable, LateAnswers {
     }
 
     /// The loop is woken for the first of several.
-    func send(_ answers: [LateAnswer]) {
-        lateAnswers.withLock { $0 += answers }
+    func send(_ answer: LateAnswer) {
+        lateAnswers.withLock { $0.append(answer) }
         if !hasLate.exchange(true, ordering: .acquiringAndReleasing) { wake() }
     }
 

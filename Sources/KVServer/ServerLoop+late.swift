@@ -8,13 +8,14 @@ extension ServerLoop {
         while next < answers.count {
             let number = answers[next].connection
             let connection = connectionsByNumber[number]
-            let first = next
+            var count = 0
             while next < answers.count, answers[next].connection == number {
-                if connection != nil { answers[next].frame.withUnsafeBytes { output.append($0) } }
+                if connection != nil { answers[next].frames.withUnsafeBytes { output.append($0) } }
+                count += answers[next].count
                 next += 1
             }
             guard let connection else { continue }
-            settleDebt(of: connection, answers: next - first)
+            settleDebt(of: connection, answers: count)
             // Behind the last frame of a connection that ends, no other one can follow.
             if connection.pointee.phase == .open { finish(connection) } else { output.clear() }
         }

@@ -45,6 +45,6 @@ package struct ReplyAddress: Sendable {
             let status = StatusCode(rawValue: UInt8(truncatingIfNeeded: code)) ?? .unknown
             observer.observer.replied(to: observer.method, code: status, since: observer.start)
         }
-        answers.send([LateAnswer(connection: connection, frame: frame)])
+        answers.send(LateAnswer(connection: connection, frames: frame))
     }
 }

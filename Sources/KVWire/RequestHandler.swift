@@ -41,22 +41,24 @@ package struct RequestFrame {
     }
 }
 
-/// An answer that was not ready when its request's batch was over.
+/// Answers that were not ready when their requests' batch was over.
 package struct LateAnswer: Sendable {
-    /// The number of the request's connection, which may have ended meanwhile.
+    /// The number of the requests' connection, which may have ended meanwhile.
     package var connection: UInt64
-    /// One whole RESPONSE.
-    package var frame: [UInt8]
+    /// `count` whole RESPONSEs.
+    package var frames: [UInt8]
+    package var count: Int
 
-    package init(connection: UInt64, frame: [UInt8]) {
+    package init(connection: UInt64, frames: [UInt8], count: Int = 1) {
         self.connection = connection
-        self.frame = frame
+        self.frames = frames
+        self.count = count
     }
 }
 
 /// Takes late answers to the connections of one handler, from any thread.
 package protocol LateAnswers: Sendable {
-    func send(_ answers: [LateAnswer])
+    func send(_ answer: LateAnswer)
 }
 
 /// The service as a connection meets it: answers batches of requests on the thread that read them, or later through

@@ -36,7 +36,7 @@ private final class GuardedServer {
             while let answer = begun.rest, !answer.step(now: server.now, output: output) {}
             rest = rest.dropFirst(begun.consumed)
         }
-        let late = server.world.takeAnswers().flatMap(\.frame)
+        let late = server.world.takeAnswers().flatMap(\.frames)
         return Self.codes(Array(output.bytes) + late)
     }
 

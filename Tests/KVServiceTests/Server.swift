@@ -1,4 +1,5 @@
 import KVCore
+import KVLog
 import KVRegistry
 import KVSharding
 import KVStorage
@@ -27,7 +28,8 @@ final class Server {
         shardCount: Int = 4,
         owned: Set<Int>? = nil,
         limits: Limits = Limits(maxKeyBytes: 100, maxValueBytes: 1 << 20),
-        memoryLimitBytes: Int = 0
+        memoryLimitBytes: Int = 0,
+        durableLog: RecordLog? = nil
     ) {
         self.limits = limits
         node = Node(
@@ -37,6 +39,8 @@ final class Server {
             limits: limits,
             pool: MemoryPool(limitBytes: memoryLimitBytes, hashSeed: 7),
             serverVersion: "test",
+            log: durableLog,
+            isAlwaysDurable: durableLog != nil,
             surroundings: world
         )
         handler = node.makeHandler(answers: world)
@@ -136,9 +140,9 @@ final class Server {
             if progress.awaitsTurn { frames += takeTurn(&rest) }
         }
         let answers = world.takeAnswers()
-        connection.owedCount -= answers.count
+        connection.owedCount -= answers.reduce(0) { $0 + $1.count }
         precondition(connection.owedCount >= 0, "what is answered later is counted")
-        for answer in answers { frames += answer.frame.withUnsafeBytes(Self.frames) }
+        for answer in answers { frames += answer.frames.withUnsafeBytes(Self.frames) }
         return frames
     }
 
@@ -205,7 +209,7 @@ final class World: Surroundings, LateAnswers {
 
     func findEnded(_ processes: [UInt64], _ completion: @escaping @Sendable (Set<UInt64>) -> Void) { completion([]) }
 
-    func send(_ answers: [LateAnswer]) { self.answers.withLock { $0 += answers } }
+    func send(_ answer: LateAnswer) { answers.withLock { $0.append(answer) } }
 
     /// What was answered later.
     func takeAnswers() -> [LateAnswer] {

@@ -189,7 +189,7 @@ private final class Answers: LateAnswers {
 
     func forget() { waiting.withLock { $0 = [:] } }
 
-    func send(_ answers: [LateAnswer]) { for answer in answers { take(answer.frame) } }
+    func send(_ answer: LateAnswer) { take(answer.frames) }
 
     func take(_ bytes: [UInt8]) {
         let (header, body) = bytes.withUnsafeBytes { bytes -> (FrameHeader, [UInt8]) in

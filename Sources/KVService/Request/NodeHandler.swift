@@ -34,14 +34,15 @@ package final class NodeHandler: RequestHandler {
     private let storedSpreads = UnsafeMutablePointer<[Spread]>.allocate(capacity: 1)
     let meter: RequestMeter
     /// What changes with each batch.
-    private struct Progress {
+    struct Progress {
         /// How many requests were taken whose answers come later.
         var lateCount = 0
         /// When the batch began, if its answers are timed; otherwise 0.
         var batchStart: UInt64 = 0
+        var flushGroup: FlushGroup?
     }
     /// In raw memory: a variable of a class is guarded at run time.
-    private let progress = UnsafeMutablePointer<Progress>.allocate(capacity: 1)
+    let progress = UnsafeMutablePointer<Progress>.allocate(capacity: 1)
     /// Connections of other servers.
     var peers: Set<UInt64> = []
     /// Connections of callers whose tokens or certificates let them administer.
@@ -100,7 +101,7 @@ package final class NodeHandler: RequestHandler {
             answer(answered, requests.baseAddress! + answered, since: start, now: now, output: output)
             answered += 1
         } while answered < count && output.count < outputLimit
-        if !spreads.isEmpty { spread() }
+        endBatch()
         return answered
     }
 
@@ -130,7 +131,13 @@ package final class NodeHandler: RequestHandler {
             }
             first += count
         }
+        endBatch()
+    }
+
+    @inline(__always)
+    private func endBatch() {
         if !spreads.isEmpty { spread() }
+        if progress.pointee.flushGroup != nil { closeFlushGroup() }
     }
 
     private func spread() {

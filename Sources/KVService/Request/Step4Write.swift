@@ -56,9 +56,10 @@ extension NodeHandler {
             // Nothing has changed.
             return answerAsJudged(mutation, at: target, isAlone: isAlone, request, now: now, output: output)
         }
-        if let appender { _ = append(mutation, version, expiresAt, to: appender) }
+        var ordinal: UInt64 = 0
+        if let appender { ordinal = append(mutation, version, expiresAt, to: appender) }
         target.pointee.stripe.unlock()
-        if isAlone && !mutation.pointee.withVersion {
+        if isAlone && !isDurable && !mutation.pointee.withVersion {
             writer.mutation(request.pointee.requestID, to: output)
         } else {
             let stored = StoredWrite(
@@ -66,7 +67,7 @@ extension NodeHandler {
                 version: version,
                 expiresAt: expiresAt,
                 isAlone: isAlone,
-                ordinal: nil
+                ordinal: isDurable ? ordinal : nil
             )
             answer(stored, mutation, request, now: now, output: output)
         }
@@ -85,8 +86,7 @@ extension NodeHandler {
     /// Merging tells all that has to be known of what is in place: the usual write.
     @inline(__always)
     private func isPlain(_ mutation: UnsafePointer<MutationView>, at target: UnsafePointer<Target>) -> Bool {
-        mutation.pointee.condition.isNone && !mutation.pointee.isDurable && !isAlwaysDurable
-            && mutation.pointee.version.time > droppedTime(at: target) && !ignoresVersions
+        mutation.pointee.condition.isNone && mutation.pointee.version.time > droppedTime(at: target) && !ignoresVersions
     }
 
     @inline(__always)

@@ -116,6 +116,7 @@ extension NodeHandler {
             guard let ordinal = stored.ordinal else {
                 return writer.response(request.pointee.requestID, response, to: output)
             }
+            if ordinal > 0 && !mutation.pointee.withVersion { return answerAfterFlush(request, ordinal: ordinal) }
             return node.finish(address(of: request.pointee), response, appender, ordinal)
         }
         let record = Record(

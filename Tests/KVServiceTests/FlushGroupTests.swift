@@ -1,0 +1,53 @@
+import KVCore
+import KVLog
+import KVWire
+import SimulatedDisk
+import Testing
+
+@testable import KVService
+
+/// Durable writes that arrive together.
+@Suite struct FlushGroupTests {
+    private let disk = SimulatedDisk(seed: 1)
+    private let server: Server
+
+    init() throws {
+        var configuration = RecordLog.Configuration()
+        configuration.segmentBytes = 64 << 10
+        configuration.frameBytes = 512
+        configuration.maxBufferedBytes = 4 << 10
+        let recovery = try Recovery(
+            disk: disk,
+            identity: LogIdentity(cluster: "test", node: "n1"),
+            configuration: configuration
+        )
+        while recovery.loadNext({ _ in }) {}
+        server = Server(durableLog: try recovery.start(now: 0))
+    }
+
+    private func set(_ id: UInt32, bytes: Int = 1) -> [UInt8] {
+        let request = SetRequest(key: [UInt8(id)], value: Array(repeating: 1, count: bytes))
+        return Server.frame(.set, id, request.encoded())
+    }
+
+    @Test func eachIsAnsweredOnceAndOnlyAfterTheFlush() {
+        let delete = Server.frame(.delete, 3, DeleteRequest(key: [1]).encoded())
+        #expect(server.exchange(set(1) + set(2) + delete + set(4)).isEmpty)
+        disk.setFaults { $0.failures = 1 }
+        server.node.flushLog()
+        #expect(server.exchange([]).isEmpty)
+        disk.setFaults { $0.failures = 0 }
+        server.node.flushLog()
+        let headers = server.exchange([]).map(\.header)
+        #expect(headers.map(\.requestID) == [1, 2, 3, 4] && headers.allSatisfy { $0.code == 0 })
+        #expect(server.owedCount == 0)
+    }
+
+    /// The third record makes the log drop the two before it, and is flushed itself.
+    @Test func aFlushedRecordDoesNotVouchForADroppedOne() {
+        #expect(server.exchange(set(1, bytes: 5000) + set(2, bytes: 5000) + set(3)).isEmpty)
+        server.node.flushLog()
+        let headers = server.exchange([]).map(\.header)
+        #expect(headers.count == 3 && headers.prefix(2).allSatisfy { $0.code == RPCError.notDurable.headerCode })
+    }
+}
