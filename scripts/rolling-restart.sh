@@ -32,9 +32,11 @@ export SHARDKV_SHARDMAP=$1
 shift
 
 await_ready() {
-    local status deadline=$((SECONDS + 600))
-    until status=$("$shardkv" status --wait-ready 600) && [ "${status%%$'\n'*}" = ready ]; do
+    local status told="" deadline=$((SECONDS + 600))
+    until status=$("$shardkv" status --wait-ready 10) && [ "${status%%$'\n'*}" = ready ]; do
         [ $SECONDS -lt $deadline ] || fail "the cluster is not ready: ${status%%$'\n'*}"
+        [ "${status%%$'\n'*}" = "$told" ] || echo "waiting: ${status%%$'\n'*}" >&2
+        told=${status%%$'\n'*}
         sleep 1
     done
 }

@@ -36,7 +36,7 @@ extension Node {
     }
 
     package func setSecurityProblems(_ problems: [String]) {
-        condition.withLock { $0.securityProblems = problems }
+        condition.withLock { $0.securityProblems = problems.map { "\(name): \($0)" } }
     }
 
     /// What the node's connections hold, for its status.
