@@ -1,13 +1,13 @@
-internal import KVSecurity
-internal import NIOCore
+package import KVSecurity
+package import NIOCore
 
 /// TLS between a connection's frames and its socket, with the OpenSSL that servers use: swift-nio-ssl would bring a
 /// second TLS library, and build it.
-final class TLSClientHandler: ChannelDuplexHandler {
-    typealias InboundIn = ByteBuffer
-    typealias InboundOut = ByteBuffer
-    typealias OutboundIn = ByteBuffer
-    typealias OutboundOut = ByteBuffer
+package final class TLSClientHandler: ChannelDuplexHandler {
+    package typealias InboundIn = ByteBuffer
+    package typealias InboundOut = ByteBuffer
+    package typealias OutboundIn = ByteBuffer
+    package typealias OutboundOut = ByteBuffer
 
     private var session: TLSSession
     private let output = CipherBuffer()
@@ -15,19 +15,21 @@ final class TLSClientHandler: ChannelDuplexHandler {
     private var waiting: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
     private var hasFailed = false
 
-    init(_ context: TLSContext, expectedName: String) { session = TLSSession(context, expectedName: expectedName) }
+    package init(_ context: TLSContext, expectedName: String) {
+        session = TLSSession(context, expectedName: expectedName)
+    }
 
-    func channelActive(context: ChannelHandlerContext) {
+    package func channelActive(context: ChannelHandlerContext) {
         attempt(context) { () throws(TLSError) in try session.start(answer: output) }
         context.fireChannelActive()
     }
 
-    func channelInactive(context: ChannelHandlerContext) {
+    package func channelInactive(context: ChannelHandlerContext) {
         fail(ChannelError.ioOnClosedChannel)
         context.fireChannelInactive()
     }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if hasFailed { return }
         let arrived = unwrapInboundIn(data)
         let wasEstablished = session.isEstablished
@@ -51,7 +53,7 @@ final class TLSClientHandler: ChannelDuplexHandler {
         if session.isClosed { context.close(promise: nil) }
     }
 
-    func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
+    package func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
         let bytes = unwrapOutboundIn(data)
         if hasFailed {
             promise?.fail(ChannelError.ioOnClosedChannel)

@@ -1,3 +1,4 @@
+import ArgumentParser
 import Foundation
 import KVCore
 import KVSharding
@@ -186,7 +187,7 @@ extension ProcessTests {
             let servers = try await RecoverCommand.connect(
                 to: try ShardMap(path: cluster.mapPath),
                 path: cluster.mapPath,
-                registry: String(registry)
+                registry: try RegistryOptions.parse(["--registry", String(registry)])
             )
             let record = Record(
                 key: Array(key.utf8),

@@ -41,9 +41,8 @@ extension EtcdRegistry {
         var content = ByteBuffer()
         let status: UInt
         do {
-            status = try await HTTPPost(endpoint: endpoint, path: path, body: body).send(timeout: TimeAmount(timeout)) {
-                content.writeImmutableBuffer($0)
-            }
+            let post = HTTPPost(endpoint: endpoint, tls: tls, path: path, body: body)
+            status = try await post.send(timeout: TimeAmount(timeout)) { content.writeImmutableBuffer($0) }
         } catch {
             switch error {
             case .unreachable(let message): return .unsent(message)

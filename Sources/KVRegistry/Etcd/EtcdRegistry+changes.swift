@@ -36,7 +36,7 @@ extension EtcdRegistry {
 
     private func watch(from revision: UInt64, _ feed: ChangeFeed) async {
         let endpoint = endpoints[state.withLock(\.member)]
-        let post = HTTPPost(endpoint: endpoint, path: "/v3/watch", body: messages.watch(from: revision))
+        let post = HTTPPost(endpoint: endpoint, tls: tls, path: "/v3/watch", body: messages.watch(from: revision))
         var received: [UInt8] = []
         _ = try? await post.send(timeout: Self.watchTime) { bytes in
             received.append(contentsOf: bytes.readableBytesView)

@@ -1,7 +1,11 @@
+package import NIOCore
 internal import Synchronization
 
 /// The registry of a cluster of several machines, in etcd.
 package final class EtcdRegistry: Registry {
+    /// Makes what encrypts one connection to a host.
+    package typealias TLS = @Sendable (_ host: String) -> any ChannelHandler
+
     struct State {
         /// The member that answered last.
         var member = 0
@@ -17,10 +21,12 @@ package final class EtcdRegistry: Registry {
     let endpoints: [EtcdAddress.Endpoint]
     let messages: EtcdMessages
     let timeout: Duration
+    let tls: TLS?
     let state = Mutex(State())
 
     /// - Parameter timeout: for the answer of one member; its disk may be slow.
-    package init(_ address: EtcdAddress, timeout: Duration = .seconds(2)) {
+    package init(_ address: EtcdAddress, timeout: Duration = .seconds(2), tls: TLS? = nil) {
+        self.tls = tls
         self.timeout = timeout
         location = "\(address)"
         endpoints = address.endpoints

@@ -18,6 +18,7 @@ struct HTTPPost {
     static let connectTimeout = TimeAmount.seconds(1)
 
     var endpoint: EtcdAddress.Endpoint
+    var tls: EtcdRegistry.TLS?
     var path: String
     var body: String
 
@@ -46,6 +47,7 @@ struct HTTPPost {
         } catch {
             failure = Self.describe(error)
         }
+        failure += tls == nil ? " (if it speaks TLS, add --etcd-ca)" : " (check --etcd-ca and --etcd-certificate)"
         if NIODeadline.now() >= deadline { failure = "no answer in \(timeout.nanoseconds / 1_000_000_000) s" }
         throw .lost(failure)
     }
@@ -72,6 +74,7 @@ struct HTTPPost {
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .connect(host: endpoint.host, port: endpoint.port) { channel in
                 channel.eventLoop.makeCompletedFuture {
+                    if let tls { try channel.pipeline.syncOperations.addHandler(tls(endpoint.host)) }
                     try channel.pipeline.syncOperations.addHTTPClientHandlers()
                     return try Connection(wrappingChannelSynchronously: channel)
                 }

@@ -32,9 +32,7 @@ struct RecoverCommand: AsyncParsableCommand {
     @Flag(help: "Do not ask.")
     var yes = false
 
-    @Option(help: "As the servers' option: a directory, or etcd://HOST:2379,…")
-    var registry: String?
-
+    @OptionGroup var registry: RegistryOptions
     @OptionGroup var secret: ClusterSecretOption
     @OptionGroup var options: ClientOptions
 
@@ -49,8 +47,9 @@ struct RecoverCommand: AsyncParsableCommand {
         }
         let answers = status.nodes.compactMap { try? $0.answer.get() }
         let waiting = Set(answers.flatMap(\.shards).filter { $0.awaited.contains(without) }.map(\.shard)).sorted()
-        let etcd = answers.map(\.registry).first { $0.hasPrefix("etcd://") }
-        let servers = try await connect(to: status.map, registry: registry ?? etcd)
+        var registry = registry
+        registry.location = registry.location ?? answers.map(\.registry).first { $0.hasPrefix("etcd://") }
+        let servers = try await connect(to: status.map, registry: registry)
         defer { Task { await servers.close() } }
         let names = status.nodes.filter { !$0.isSilent }.map(\.name)
         var plans: [(shard: Int, nodes: [String])] = []
@@ -72,7 +71,7 @@ struct RecoverCommand: AsyncParsableCommand {
         }
     }
 
-    private func connect(to map: ShardMap, registry: String?) async throws(CommandFailure) -> NodeConnections {
+    private func connect(to map: ShardMap, registry: RegistryOptions) async throws(CommandFailure) -> NodeConnections {
         guard let operatorOptions = try operatorOptions() else {
             return try await Self.connect(
                 to: map,
@@ -89,7 +88,7 @@ struct RecoverCommand: AsyncParsableCommand {
     static func connect(
         to map: ShardMap,
         path: String,
-        registry: String?,
+        registry: RegistryOptions,
         fileSecret: String? = nil,
         tls: TLSOptions? = nil
     ) async throws(CommandFailure) -> NodeConnections {

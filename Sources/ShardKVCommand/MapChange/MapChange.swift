@@ -14,8 +14,7 @@ struct MapChange: ParsableArguments {
     )
     var waitReady: Duration = .seconds(600)
 
-    @Option(help: "As the servers' option; without it, a server here must follow the shard map's file.")
-    var registry: String?
+    @OptionGroup var registry: RegistryOptions
 
     @OptionGroup var options: ClientOptions
 
@@ -71,6 +70,7 @@ struct MapChange: ParsableArguments {
     ) async throws(CommandFailure) {
         let deadline = ContinuousClock.now + waitReady
         var told: [String] = []
+        var seen = (faults: told, since: ContinuousClock.now)
         var progress = (text: transfer.progress(ClusterStatus(map: map, nodes: [])), at: ContinuousClock.now)
         while true {
             let status = await ClusterStatus.ask(client, map, timeout: options.plainTimeout)
@@ -81,8 +81,12 @@ struct MapChange: ParsableArguments {
                 throw CommandFailure("not ready after --wait-ready: \(obstacles.joined(separator: "; "))")
             }
             let faults = status.faults + status.problems.filter { $0.contains("shardkv recover") }
-            if faults != told { for fault in faults { StandardStream.note(fault.onOneLine) } }
-            told = faults
+            if faults != seen.faults { seen = (faults, now) }
+            // Servers and this client take a moment to follow a new map.
+            if faults != told && now >= seen.since + .seconds(1) {
+                for fault in faults { StandardStream.note(fault.onOneLine) }
+                told = faults
+            }
             let text = transfer.progress(status)
             if text != progress.text && now >= progress.at + Self.progressTime {
                 StandardStream.note(text)

@@ -8,8 +8,10 @@ struct MapDestination {
     let path: String
     let registry: (publisher: MapPublisher, shardCount: Int)?
 
-    static func open(path: String, registry: String?, _ map: ShardMap) async throws(CommandFailure) -> MapDestination {
-        guard let registry else {
+    static func open(path: String, registry: RegistryOptions, _ map: ShardMap) async throws(CommandFailure)
+        -> MapDestination
+    {
+        guard registry.location != nil else {
             if path.isEmpty {
                 throw CommandFailure(
                     "name the shard map file that a server here follows (--shardmap FILE), or the servers' --registry"

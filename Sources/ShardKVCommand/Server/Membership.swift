@@ -9,7 +9,7 @@ struct Membership {
 
     /// The registry that the option names; without it, that of the shard map's file on this machine.
     static func join(
-        registry option: String?,
+        registry options: RegistryOptions,
         mapPath: String,
         map: ShardMap?,
         node: String
@@ -18,8 +18,8 @@ struct Membership {
         let process = UInt64.random(in: 1..<1 << 53)
         do throws(RegistryError) {
             let registry: any Registry
-            if let option {
-                registry = try openRegistry(option)
+            if let named = try options.open() {
+                registry = named
             } else {
                 if let map, let remote = map.nodes.values.first(where: { !$0.isLocal }) {
                     throw RegistryError(

@@ -19,7 +19,7 @@ final class NodeServer: Service {
     struct Configuration: Sendable {
         var shardMapPath: String
         var node: String
-        var registry: String?
+        var registry: RegistryOptions
         var grpcListen: ListenAddress?
         var security: ServerSecurity
         /// Nil = the registry has the cluster's secret.

@@ -88,13 +88,7 @@ struct ServerCommand: AsyncParsableCommand {
     )
     var copyRate = ByteSize(bytes: 16 << 20)
 
-    @Option(
-        help: """
-            Where the cluster's servers agree who holds which shard: a directory, or etcd://HOST:PORT,HOST:PORT for servers on \
-            several machines. Without it, the servers of one machine that follow the same shard map file find each other.
-            """
-    )
-    var registry: String?
+    @OptionGroup var registry: RegistryOptions
 
     @Option(
         help:

@@ -1,0 +1,50 @@
+import ArgumentParser
+import KVRegistry
+import KVSecurity
+import KVTransport
+import NIOCore
+
+/// Where the registry is, and how to reach it safely.
+struct RegistryOptions: ParsableArguments {
+    @Option(
+        name: .customLong("registry"),
+        help: ArgumentHelp(
+            """
+            Where the cluster's servers agree who holds which shard: a directory, or etcd://HOST:PORT,HOST:PORT for \
+            servers on several machines. Without it, the processes of one machine find each other by the shard map \
+            file.
+            """,
+            valueName: "registry"
+        )
+    )
+    var location: String?
+
+    @Option(help: .init("Speak TLS to etcd, and trust this authority.", valueName: "file"), completion: .file())
+    var etcdCa: String?
+
+    @Option(help: .init("The certificate to show to etcd.", valueName: "file"), completion: .file())
+    var etcdCertificate: String?
+
+    @Option(help: .init("The private key of --etcd-certificate.", valueName: "file"), completion: .file())
+    var etcdKey: String?
+
+    func validate() throws {
+        if etcdKey != nil && etcdCertificate == nil { throw ValidationError("--etcd-key needs --etcd-certificate") }
+        if etcdCertificate != nil && etcdCa == nil { throw ValidationError("--etcd-certificate needs --etcd-ca") }
+    }
+
+    /// Nil = `--registry` is not given.
+    func open() throws(RegistryError) -> (any Registry)? {
+        guard let etcdCa else { return try location.map(openRegistry) }
+        guard let location else { throw RegistryError(.unusable, "--etcd-ca needs --registry etcd://HOST:PORT") }
+        let files = TLSFiles(certificate: etcdCertificate, key: etcdKey, authorities: etcdCa)
+        let credentials: TLSCredentials
+        do { credentials = try TLSCredentials(files, role: .client) } catch {
+            throw RegistryError(.unusable, "no TLS with etcd: \(error)")
+        }
+        return EtcdRegistry(try EtcdAddress(location)) { host in
+            _ = credentials.refresh()
+            return TLSClientHandler(credentials.context, expectedName: host)
+        }
+    }
+}
