@@ -8,6 +8,8 @@ final class Recorder: Sendable {
         var history = History()
         var counts: [String: Int] = [:]
         var crashes: [Span] = []
+        /// When a disk may have had deadlines by a wrong clock, and by how much.
+        var wrongClocks: [(span: Span, milliseconds: UInt64)] = []
         var notes: [String] = []
         var load = Span(0, 0)
         var doneWrites = 0
@@ -31,7 +33,18 @@ final class Recorder: Sendable {
         return UInt64(seconds) * 1_000_000 + UInt64(attoseconds / 1_000_000_000_000)
     }
 
-    var history: History { state.withLock { $0.history } }
+    /// A process that ends with wrong deadlines on its disk moves times to live by the error of its clock.
+    var history: History {
+        state.withLock { state in
+            var history = state.history
+            for (span, error) in state.wrongClocks
+            where state.crashes.contains(where: { !$0.precedes(span) && !span.precedes($0) }) {
+                history.expiryTolerance.milliseconds += error
+            }
+            return history
+        }
+    }
+
     /// How often each fault was done.
     var counts: [String: Int] { state.withLock { $0.counts } }
     /// When processes ended.
@@ -53,6 +66,11 @@ final class Recorder: Sendable {
     func waitForWrites() async throws {
         let (wanted, deadline) = (doneWrites + 30, ContinuousClock.now + .seconds(20))
         while doneWrites < wanted, ContinuousClock.now < deadline { try await Task.sleep(for: .milliseconds(5)) }
+    }
+
+    /// The clock is right again. A checkpoint corrects the disk within a second.
+    func addWrongClock(by seconds: Int, since begin: UInt64) {
+        state.withLock { $0.wrongClocks.append((Span(begin, now + 1_000_000), UInt64(seconds.magnitude) * 1000)) }
     }
 
     func note(_ text: String) { state.withLock { $0.notes.append("\(now) µs: \(text)") } }

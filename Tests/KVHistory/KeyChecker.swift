@@ -100,7 +100,7 @@ struct KeyChecker {
 
     private func earliestEnd(of write: Operation) -> UInt64 {
         let life = Double(write.ttlMilliseconds) * (1 - tolerance.drift) * 1000
-        return write.span.begin + UInt64(life) - min(write.span.begin, tolerance.milliseconds * 1000)
+        return write.span.begin + UInt64(life) - min(UInt64(life), tolerance.milliseconds * 1000)
     }
 
     // MARK: The verdict
