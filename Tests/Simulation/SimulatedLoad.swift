@@ -67,6 +67,10 @@ final class SimulatedLoad {
         guard random.chance(load.conditionalShare) else {
             return write(client, name, key, isDelete, life, .none, .none, done)
         }
+        // A caller that wants a lock does not read first.
+        if !isDelete && random.chance(0.5) {
+            return write(client, name, key, false, life, WriteCondition(isAbsent: true), .absent, done)
+        }
         read(client, name, key) { [self] response in
             guard let response else { return done() }
             if !response.wasFound && isDelete { return done() }

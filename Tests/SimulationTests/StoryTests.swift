@@ -155,4 +155,40 @@ import Testing
             try #require(cluster.run(atMost: 900) { cluster.isSettled(map) }, "round \(round)")
         }
     }
+
+    /// R4: a client's first attempt waits at a node that hangs, while its retry succeeds at another one.
+    @Test func aLateAttemptDoesNotTakeEffectAgain() throws {
+        let (cluster, _) = try makeCluster([["n1"]])
+        var request = SetRequest(key: Array("key".utf8), value: Array("once".utf8))
+        request.version = Version(time: 1 << 40, writer: 1)
+        cluster.publish(try makeMap([["n1", "n2"]]))
+        cluster.run(milliseconds: 2000)
+        cluster.hang("n2")
+        cluster.send(request, from: "client", to: "n2", timeoutMilliseconds: 3000) { _ in }
+        #expect(cluster.write(request, on: "n1") == "done" && cluster.delete("key", on: "n1") == "done")
+        cluster.resume("n2")
+        cluster.run(milliseconds: 1000)
+        #expect(cluster.get("key", on: "n1") == "nothing")
+    }
+
+    /// R4: the same, where the old primary has to ask the new one whether the condition holds.
+    @Test func aLateConditionalAttemptDoesNotTakeEffectAgain() throws {
+        let (cluster, _) = try makeCluster([["n1"]])
+        cluster.publish(try makeMap([["n1", "n2"]]))
+        cluster.run(milliseconds: 2000)
+        #expect(cluster.set("key", "held", on: "n1") == "done")
+        var request = SetRequest(key: Array("key".utf8), value: Array("once".utf8))
+        request.condition.isAbsent = true
+        request.version = Version(time: (cluster.wall("n1") + 10_000) << 16, writer: 1)
+        request.view = UInt64(cluster.viewCount + 1)
+        cluster.hang("n1")
+        cluster.send(request, from: "client", to: "n1", timeoutMilliseconds: 3000) { _ in }
+        cluster.run(milliseconds: 1500)
+        request.view += 1
+        #expect(cluster.delete("key", on: "n2") == "done" && cluster.write(request, on: "n2") == "done")
+        #expect(cluster.delete("key", on: "n2") == "done")
+        cluster.resume("n1")
+        cluster.run(milliseconds: 1000)
+        #expect(cluster.get("key", on: "n2") == "nothing")
+    }
 }

@@ -39,7 +39,7 @@ extension SimulatedCluster {
 
     func delete(_ key: String, on node: String) -> String { write(DeleteRequest(key: Array(key.utf8)), on: node) }
 
-    private func write<Request: RequestMessage>(
+    func write<Request: RequestMessage>(
         _ request: Request,
         on node: String
     ) -> String where Request.Response == MutationResponse {

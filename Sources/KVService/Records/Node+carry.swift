@@ -5,6 +5,14 @@ import Synchronization
 /// A write that this node takes to the primary for a client that knows no views, or whose primary has changed under
 /// way.
 struct CarriedWrite: Sendable {
+    /// Who chose its version. Only that one knows all attempts, and so may choose another (R4).
+    enum Author {
+        case thisNode
+        case client
+        /// The client named a view, and takes each refusal for one of that view's primary.
+        case clientWithView
+    }
+
     let shard: Int
     var request: SetRequest
     /// A Delete has no value, but has its own method.
@@ -18,6 +26,7 @@ struct CarriedWrite: Sendable {
     let address: ReplyAddress
     /// An attempt may have been executed.
     var isInDoubt = false
+    var author = Author.client
 }
 
 extension Node {
@@ -63,7 +72,8 @@ extension Node {
             let isRefused = response.isSuperseded || response.isConditionFailed
             // R4: what may have taken effect before is not done a second time.
             if isRefused && write.isInDoubt { return giveUp(write, "a newer write of the key came meanwhile") }
-            guard response.isSuperseded else { return write.address.send(response) }
+            guard response.isSuperseded, write.author != .client else { return write.address.send(response) }
+            if write.author == .clientWithView { return write.address.send(notReady(write.shard)) }
             var next = write
             let isConditional = !write.request.condition.isNone
             next.request.version = stamper.withLock {

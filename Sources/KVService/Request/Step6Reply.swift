@@ -213,13 +213,7 @@ extension NodeHandler {
         _ request: UnsafePointer<RequestFrame>,
         now: UInt64
     ) {
-        var write = carried(mutation, of: shard, request, now: now)
-        // With a stamp a retry does no harm.
-        if write.request.version.isNone {
-            let isConditional = !write.request.condition.isNone
-            write.request.version = stamper.stamp(now: now, above: .none, isConditional: isConditional)
-        }
-        node.carry(write)
+        node.carry(carried(mutation, of: shard, request, now: now))
     }
 
     private func carried(
@@ -242,6 +236,12 @@ extension NodeHandler {
             withVersion: mutation.pointee.withVersion
         )
         carried.isDurable = mutation.pointee.isDurable
+        var author: CarriedWrite.Author = mutation.pointee.view == View.Number.none ? .client : .clientWithView
+        // With a version a retry does no harm.
+        if carried.version.isNone {
+            carried.version = stamper.stamp(now: now, above: .none, isConditional: !carried.condition.isNone)
+            author = .thisNode
+        }
         return CarriedWrite(
             shard: shard,
             request: carried,
@@ -250,7 +250,8 @@ extension NodeHandler {
             began: now - min(now, UInt64(mutation.pointee.inDoubtMilliseconds)),
             deadline: deadline(of: request, now: now),
             address: address(of: request.pointee),
-            isInDoubt: mutation.pointee.inDoubtMilliseconds > 0
+            isInDoubt: mutation.pointee.inDoubtMilliseconds > 0,
+            author: author
         )
     }
 
