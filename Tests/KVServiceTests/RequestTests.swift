@@ -288,4 +288,14 @@ import Testing
         let greatest = (TimeToLive.latest - 365 * 86_400_000) << 16 - 1
         for time in greatest...greatest + 2 { #expect(try set(time).current.isNone) }
     }
+
+    /// R4: without a tombstone, its earlier attempt could still delete a later value.
+    @Test func aRepeatedDeleteNeedsRoomForItsTombstone() throws {
+        let server = Server(memoryLimitBytes: 1)
+        var request = DeleteRequest(key: [1])
+        _ = try server.call(request)
+        request.inDoubtMilliseconds = 1
+        let error = #expect(throws: RPCError.self) { try server.call(request) }
+        #expect(error?.reason == .memoryFull)
+    }
 }

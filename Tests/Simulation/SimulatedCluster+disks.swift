@@ -14,7 +14,7 @@ extension SimulatedCluster {
 
     /// What a server's own threads do for the disk.
     func writeToDisk(_ name: String, _ process: SimulatedProcess) {
-        guard let log = process.log else { return }
+        guard flushesUnasked, let log = process.log else { return }
         flush(process)
         guard hasSlowUpkeep else {
             while log.tidy() {}

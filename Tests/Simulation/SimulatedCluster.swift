@@ -36,6 +36,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var hasDisks = false
     /// Where there are disks, every write waits for them.
     package var isAlwaysDurable = true
+    /// False = a disk gets records only when a write waits for it.
+    package var flushesUnasked = true
     /// Nodes that make checkpoints now and then though nothing needs them; nil = all.
     package var unaskedCheckpoints: Set<String>?
     /// Checkpoints take seconds, so that faults meet them. Otherwise they run without a pause, as in a server.

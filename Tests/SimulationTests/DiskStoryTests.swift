@@ -1,3 +1,4 @@
+import KVCore
 import KVService
 import KVWire
 import Simulation
@@ -249,5 +250,23 @@ import Testing
         cluster.cutPower(["n2"])
         cluster.start("n2")
         #expect(cluster.run(atMost: 10_000) { cluster.get("key", on: "n2") == "value" }, story(cluster))
+    }
+
+    /// R4: its writer may take the newer record for one that hid its own, and report success.
+    @Test(arguments: [["n1"], ["n1", "n2"]]) func aRecordThatHidesADurableWriteIsDurable(owners: [String]) throws {
+        let (cluster, _) = try makeCluster([["n1"]], owners) { ($0.hasDisks, $0.isAlwaysDurable) = (true, false) }
+        let map = try makeMap([owners])
+        cluster.publish(map)
+        cluster.run(milliseconds: 2000)
+        cluster.flushesUnasked = false
+        #expect(cluster.set("key", "newer", on: "n1") == "done")
+        var request = SetRequest(key: Array("key".utf8), value: [1], version: Version(time: 1, writer: 2))
+        request.isDurable = true
+        #expect(cluster.write(request, on: "n1") == "superseded")
+        for name in owners { cluster.crash(name) }
+        cluster.flushesUnasked = true
+        for name in owners { cluster.start(name) }
+        #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
+        #expect(cluster.get("key", on: "n1") == "newer")
     }
 }

@@ -135,10 +135,11 @@ extension NodeHandler {
             now: now
         )
         if merge(mutation, version, expiresAt, at: target, isAlone: isAlone, now: now) == .outOfMemory {
-            let isDelete = mutation.pointee.kind == .deleted
-            if isDelete { raiseDroppedTime(at: target, to: min(version.time, now << 16)) }
+            // R4: only a tombstone stops an earlier attempt that is still under way.
+            let needsRoom = mutation.pointee.kind != .deleted || mutation.pointee.inDoubtMilliseconds > 0
+            if !needsRoom { raiseDroppedTime(at: target, to: min(version.time, now << 16)) }
             target.pointee.stripe.unlock()
-            if !isDelete { return .memoryFull }
+            if needsRoom { return .memoryFull }
             answerWithoutTombstone(mutation, version, of: shard, isAlone: isAlone, request, now: now, output: output)
             return nil
         }

@@ -12,7 +12,7 @@ extension NodeHandler {
         /// - Parameter pending: that record, where others may not have it.
         case overwritten(pending: Record?)
         /// A greater version is in place.
-        /// - Parameter pending: its record, where others may not have it.
+        /// - Parameter pending: its record, where others may not have it, or the disks that the write asks for.
         case superseded(Version, pending: Record?)
         /// The condition fails, because of this version; `.none` = the key has no value.
         case failed(Version)
@@ -45,7 +45,8 @@ extension NodeHandler {
         }
         if version > greatest { return .store(version) }
         guard let current else { return .superseded(greatest, pending: nil) }
-        let pending = !isAlone && current.isPending ? Record(current, now: now) : nil
+        let isDurable = mutation.pointee.isDurable || isAlwaysDurable
+        let pending = isDurable || !isAlone && current.isPending ? Record(current, now: now) : nil
         let cameLater = isNewer(current.version, thanCallOf: mutation, of: target.pointee.shard, now: now)
         return cameLater ? .overwritten(pending: pending) : .superseded(greatest, pending: pending)
     }

@@ -20,18 +20,11 @@ extension NodeHandler {
         case .store: preconditionFailure("stored where the stripe is locked")
         case .overwritten(let pending):
             let response = MutationResponse(version: mutation.pointee.withVersion ? mutation.pointee.version : .none)
-            if let pending { return refuse(for: pending, of: shard, response, request) }
+            if let pending { return refuse(mutation, for: pending, of: shard, response, request) }
             writer.response(request.pointee.requestID, response, to: output)
         case .superseded(let version, let pending):
             let response = MutationResponse(current: version)
-            if let pending { return refuse(for: pending, of: shard, response, request) }
-            // R4: the newer record has to outlive what this one was to outlive.
-            if isAlone, mutation.pointee.isDurable || isAlwaysDurable, let log = node.log {
-                let address = address(of: request.pointee)
-                return log.whenFlushed(lossCount: log.records.lossCount) { [node] isDurable in
-                    if isDurable { address.send(response) } else { address.send(node.notReady(shard)) }
-                }
-            }
+            if let pending { return refuse(mutation, for: pending, of: shard, response, request) }
             writer.response(request.pointee.requestID, response, to: output)
         case .failed(let version):
             let response = MutationResponse(current: version, isConditionFailed: true)
@@ -85,18 +78,22 @@ extension NodeHandler {
         }
     }
 
-    /// R4: the writer may take a newer record for one that hid its own. So all replicas have to have it first.
+    /// R4: the writer may take a newer record for one that hid its own. So all replicas have to have it first, and
+    /// for a durable write on their disks.
     private func refuse(
+        _ mutation: UnsafePointer<MutationView>,
         for record: Record,
         of shard: Int,
         _ response: MutationResponse,
         _ request: UnsafePointer<RequestFrame>
     ) {
         let address = address(of: request.pointee)
-        let spread = node.spread(record, of: shard, isDurable: isAlwaysDurable) { [node] outcome in
-            switch outcome {
-            case .committed, .committedInMemory: address.send(response)
-            case .moved: address.send(node.notReady(shard))
+        let ordinal = again(mutation, record)
+        let spread = node.spread(record, of: shard, isDurable: ordinal != nil) { [node, appender] outcome in
+            guard outcome == .committed else { return address.send(node.notReady(shard)) }
+            guard let ordinal, let appender, let log = node.log else { return address.send(response) }
+            log.whenDurable(appender, ordinal) { isDurable in
+                if isDurable { address.send(response) } else { address.send(node.notReady(shard)) }
             }
         }
         if let spread { spreads.append(spread) }
@@ -131,7 +128,7 @@ extension NodeHandler {
         bring(record, mutation, of: stored.shard, response, ordinal: stored.ordinal, request, now: now)
     }
 
-    /// A durable write comes again: its record goes to the log once more, whose next flush covers it then.
+    /// A durable write relies on a record in place: that goes to the log once more, whose next flush covers it then.
     private func again(_ mutation: UnsafePointer<MutationView>, _ record: Record) -> UInt64? {
         guard mutation.pointee.isDurable || isAlwaysDurable, let appender else { return nil }
         return record.key.withUnsafeBytes { key in
