@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import random
 import signal
@@ -91,10 +92,14 @@ def cores_for(threads: int) -> tuple[Sequence[int], Sequence[int]]:
     return (cores[:threads], cores[threads : threads + 1]) if len(cores) > threads else ([], [])
 
 
+_PORTS = itertools.cycle(random.sample(range(20000, 32000), 12000))
+"""In turn, because a port looks free until its server has started."""
+
+
 def free_port() -> int:
     """A port of 127.0.0.1 below those that the system gives to clients, which would take it meanwhile."""
     while True:
-        port = random.randrange(20000, 32000)
+        port = next(_PORTS)
         with socket.socket() as candidate, contextlib.suppress(OSError):
             candidate.bind(("127.0.0.1", port))
             return port
