@@ -54,6 +54,18 @@ package struct LateAnswer: Sendable {
         self.frames = frames
         self.count = count
     }
+
+    package init(connection: UInt64, emptyResponsesTo requestIDs: [UInt32]) {
+        let size = FrameHeader.byteCount
+        let frames = [UInt8](unsafeUninitializedCapacity: requestIDs.count * size) { buffer, count in
+            for id in requestIDs {
+                FrameHeader(type: .response, code: 0, requestID: id, auxiliary: 0, payloadLength: 0)
+                    .write(to: buffer.baseAddress! + count)
+                count += size
+            }
+        }
+        self.init(connection: connection, frames: frames, count: requestIDs.count)
+    }
 }
 
 /// Takes late answers to the connections of one handler, from any thread.

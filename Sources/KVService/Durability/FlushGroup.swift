@@ -10,19 +10,6 @@ struct FlushGroup: Sendable {
     let firstOrdinal: UInt64
     var lastOrdinal: UInt64 = 0
     var requestIDs: [UInt32] = []
-
-    /// An empty response for each.
-    var success: LateAnswer {
-        let size = FrameHeader.byteCount
-        let frames = [UInt8](unsafeUninitializedCapacity: requestIDs.count * size) { buffer, count in
-            for id in requestIDs {
-                FrameHeader(type: .response, code: 0, requestID: id, auxiliary: 0, payloadLength: 0)
-                    .write(to: buffer.baseAddress! + count)
-                count += size
-            }
-        }
-        return LateAnswer(connection: connection, frames: frames, count: requestIDs.count)
-    }
 }
 
 extension NodeHandler {
@@ -45,7 +32,7 @@ extension NodeHandler {
         node.log?.whenDurable(appender, group.lastOrdinal) { [answers, meter] isDurable in
             if isDurable && appender.durability(of: group.firstOrdinal) == .durable {
                 if start > 0 { for _ in group.requestIDs { meter.time(group.method, since: start) } }
-                return answers.send(group.success)
+                return answers.send(LateAnswer(connection: group.connection, emptyResponsesTo: group.requestIDs))
             }
             for id in group.requestIDs {
                 var address = ReplyAddress(answers: answers, connection: group.connection, requestID: id)
