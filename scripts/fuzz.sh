@@ -21,8 +21,9 @@ for argument in "$@"; do
         # A build of its own, beside the other one.
         server+=(--scratch-path "$root/.build-address-sanitizer" --sanitize address)
         arguments+=(--build AddressSanitizer)
-        # What is freed is kept for a while, which is no growth.
-        export ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=16
+        # The sanitizer keeps freed memory and the frames of returned functions for a while. By default the frames take
+        # 11 MiB a thread, which fill up over hours and look like growth.
+        export ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=16:max_uar_stack_size_log=16
         ;;
     *) arguments+=("$argument") ;;
     esac
