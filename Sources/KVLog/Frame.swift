@@ -7,9 +7,13 @@ final class Frame: @unchecked Sendable {
     /// Whose records these are; nil = the writer's own notes. It outlives the frame.
     unowned let owner: LogAppender?
     private let bytes: UnsafeMutableRawBufferPointer
-    private(set) var size = FrameHeader.size
-    private var checksum: UInt32 = 0
-    private(set) var hasLiveRecords = false
+    private struct Content {
+        var end = FrameHeader.size
+        var last = RecordHeader()
+        var hasLiveRecords = false
+    }
+    /// Changed with each record, by one thread at a time.
+    @exclusivity(unchecked) private var content = Content()
     /// How many records its owner had been given with the last one in here.
     var lastOrdinal: UInt64 = 0
 
@@ -20,46 +24,40 @@ final class Frame: @unchecked Sendable {
 
     deinit { bytes.deallocate() }
 
-    var isEmpty: Bool { size == FrameHeader.size }
+    /// With the padding by which the next frame begins at a multiple of 8.
+    var size: Int { (content.end + 7) & ~7 }
     var capacity: Int { bytes.count }
+    var hasLiveRecords: Bool { content.hasLiveRecords }
 
-    func hasRoom(for header: RecordHeader) -> Bool { bytes.count - size >= header.recordBytes }
+    func hasRoom(for header: RecordHeader) -> Bool { bytes.count - size >= header.maxRecordBytes }
 
     /// - Precondition: there is room.
     func append(_ header: RecordHeader, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
-        let record = bytes.baseAddress! + size
-        let count = header.recordBytes
-        // The padding; what follows writes over the rest of the word.
-        record.set(0 as UInt64, at: count - 8)
-        header.write(to: record)
-        if let source = key.baseAddress { (record + RecordHeader.size).copyMemory(from: source, byteCount: key.count) }
-        if let source = value.baseAddress {
-            (record + RecordHeader.size + key.count).copyMemory(from: source, byteCount: value.count)
-        }
-        checksum = linux_crc32c(checksum, record, count)
-        size += count
-        if header.kind == .live { hasLiveRecords = true }
+        let start = bytes.baseAddress!
+        let target = header.write(to: start + content.end, after: content.last)
+        if let source = key.baseAddress { target.copyMemory(from: source, byteCount: key.count) }
+        if let source = value.baseAddress { (target + key.count).copyMemory(from: source, byteCount: value.count) }
+        content.end = (target - start) + key.count + value.count
+        content.last = header
+        if header.kind == .live { content.hasLiveRecords = true }
     }
 
     /// As it stands in a file from now on.
     /// - Parameters: see `FrameHeader`.
     func placed(at position: Int, flushed: Int, in id: UInt64) -> UnsafeRawBufferPointer {
+        bytes[content.end..<size].initializeMemory(as: UInt8.self, repeating: 0)
         let header = FrameHeader(
-            payloadBytes: size - FrameHeader.size,
+            payloadBytes: content.end - FrameHeader.size,
             position: position,
             flushed: flushed,
-            payloadChecksum: checksum
+            payloadChecksum: linux_crc32c(0, bytes.baseAddress! + FrameHeader.size, content.end - FrameHeader.size)
         )
         header.write(to: bytes.baseAddress!, in: id)
         return UnsafeRawBufferPointer(rebasing: bytes[..<size])
     }
 
     /// Empties it for other records.
-    func reset() {
-        size = FrameHeader.size
-        checksum = 0
-        hasLiveRecords = false
-    }
+    func reset() { content = Content() }
 }
 
 /// What stands before the records of a frame. Shape: 32 bytes.
@@ -74,7 +72,7 @@ struct FrameHeader {
     static let size = 32
     private static let magic: UInt32 = 0x6d72_664b  // "Kfrm"
 
-    var frameBytes: Int { Self.size + payloadBytes }
+    var frameBytes: Int { Self.size + (payloadBytes + 7) & ~7 }
 
     init(payloadBytes: Int, position: Int, flushed: Int, payloadChecksum: UInt32) {
         self.payloadBytes = payloadBytes

@@ -70,7 +70,7 @@ package final class LogAppender: Sendable {
             for frame in queue.full { lose(frame, &queue) }
             queue.full = []
         }
-        let capacity = FrameHeader.size + header.recordBytes
+        let capacity = FrameHeader.size + header.maxRecordBytes
         if capacity <= signals.frameBytes {
             queue.current = queue.spare.popLast() ?? Frame(capacity: signals.frameBytes, owner: self)
         } else {

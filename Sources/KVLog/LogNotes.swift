@@ -43,7 +43,7 @@ final class LogNotes: Sendable {
                 let note = state.notes[name]!
                 return (Self.header(name, note), name, note)
             }
-            let frame = Frame(capacity: records.reduce(FrameHeader.size) { $0 + $1.0.recordBytes }, owner: nil)
+            let frame = Frame(capacity: records.reduce(FrameHeader.size) { $0 + $1.0.maxRecordBytes }, owner: nil)
             for (header, name, note) in records {
                 Array(name.utf8).withUnsafeBytes { key in
                     note.bytes.withUnsafeBytes { frame.append(header, key: key, value: $0) }

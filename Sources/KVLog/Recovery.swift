@@ -1,4 +1,3 @@
-import KVCore
 import Synchronization
 
 /// Reads a data directory, then begins the log that goes on there.
@@ -54,13 +53,17 @@ package final class Recovery: Sendable {
     /// Reads one more file. Several threads may do so at once.
     /// - Returns: False = there was none left.
     package func loadNext(_ body: (LogRecord) -> Void) -> Bool {
+        loadNextInBatches { for record in $0 { body(record) } }
+    }
+
+    /// The same, with many records in each call of `body`.
+    package func loadNextInBatches(_ body: ([LogRecord]) -> Void) -> Bool {
         let index = state.withLock { state in
             defer { state.next += 1 }
             return state.next
         }
         guard index < manifest.files.count else { return false }
         let file = manifest.files[index]
-        var notes: [String: LogNotes.Note] = [:]
         var faults: [LogFault] = []
         var outcome: SegmentReader.Outcome?
         do {
@@ -69,14 +72,7 @@ package final class Recovery: Sendable {
             if reader.header() != file.header(of: manifest.identity) {
                 faults.append(.damaged(file: file.name, bytes: 0..<SegmentHeader.size))
             }
-            let result = reader.read { header, key, value in
-                guard let record = LogRecord(header, key: key, value: value) else {
-                    let name = String(decoding: key, as: UTF8.self)
-                    notes.keepNewest(name, .init(number: header.version.time, bytes: Array(value)))
-                    return
-                }
-                body(record)
-            }
+            let result = reader.read(body)
             faults += result.damaged.map { .damaged(file: file.name, bytes: $0) }
             outcome = result
         } catch {
@@ -85,7 +81,7 @@ package final class Recovery: Sendable {
         state.withLock { state in
             state.outcomes[index] = outcome
             state.faults += faults
-            for (name, note) in notes { state.notes.keepNewest(name, note) }
+            for (name, note) in outcome?.notes ?? [:] { state.notes.keepNewest(name, note) }
         }
         return true
     }
@@ -158,7 +154,7 @@ package final class Recovery: Sendable {
 }
 
 extension [String: LogNotes.Note] {
-    fileprivate mutating func keepNewest(_ name: String, _ note: LogNotes.Note) {
+    mutating func keepNewest(_ name: String, _ note: LogNotes.Note) {
         if (self[name]?.number ?? 0) < note.number { self[name] = note }
     }
 }

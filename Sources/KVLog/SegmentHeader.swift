@@ -34,7 +34,7 @@ struct SegmentHeader: Hashable {
     var identity: LogIdentity
 
     static let size = 4096
-    static let format: UInt32 = 1
+    static let format = UInt32(Manifest.format)
     private static let magic: UInt64 = 0x0a56_4b64_7261_6853  // "ShardKV\n"
 
     var bytes: [UInt8] {

@@ -1,4 +1,5 @@
 import CLinux
+import KVCore
 
 /// Reads the records of a segment, and tells a torn end from damage.
 struct SegmentReader: ~Copyable {
@@ -11,11 +12,14 @@ struct SegmentReader: ~Copyable {
         var flushed = SegmentHeader.size
         /// What was on the disk and cannot be read any more.
         var damaged: [Range<Int>] = []
+        var notes: [String: LogNotes.Note] = [:]
     }
 
     private var window: FileWindow
     private let entry: Manifest.File
     private let ignoresFlushedMarks: Bool
+    /// Of the frame that is being read.
+    private var records: [LogRecord] = []
 
     init(_ file: any DiskFile, _ entry: Manifest.File, ablations: Set<LogAblation> = []) throws(DiskError) {
         window = try FileWindow(file)
@@ -28,9 +32,8 @@ struct SegmentReader: ~Copyable {
         window.bytes(at: 0, count: SegmentHeader.size).flatMap { SegmentHeader($0) }
     }
 
-    mutating func read(_ body: (RecordHeader, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Void)
-        -> Outcome
-    {
+    /// - Parameter body: gets the records of each frame.
+    mutating func read(_ body: ([LogRecord]) -> Void) -> Outcome {
         var outcome = Outcome()
         // Up to where all was on the disk; found out at the first bad frame.
         var flushedEnd = entry.end
@@ -49,32 +52,29 @@ struct SegmentReader: ~Copyable {
     }
 
     /// The frame at the outcome's end. False = there is no whole one.
-    private mutating func readFrame(
-        _ outcome: inout Outcome,
-        _ body: (RecordHeader, UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Void
-    ) -> Bool {
+    private mutating func readFrame(_ outcome: inout Outcome, _ body: ([LogRecord]) -> Void) -> Bool {
         let position = outcome.end
         guard let frame = frame(at: position),
-            let payload = window.bytes(at: position + FrameHeader.size, count: frame.payloadBytes),
+            var payload = window.bytes(at: position + FrameHeader.size, count: frame.payloadBytes),
             linux_crc32c(0, payload.baseAddress, payload.count) == frame.payloadChecksum
         else { return false }
-        var next = 0
-        while next < payload.count {
-            guard payload.count - next >= RecordHeader.size else { return false }
-            let header = RecordHeader(payload.baseAddress! + next)
-            guard payload.count - next >= header.recordBytes else { return false }
-            if header.kind == .note || position >= entry.start {
-                let key = next + RecordHeader.size
-                let value = key + header.keyBytes
-                body(
-                    header,
-                    UnsafeRawBufferPointer(rebasing: payload[key..<value]),
-                    UnsafeRawBufferPointer(rebasing: payload[value..<(value + header.valueBytes)])
-                )
-                if header.kind != .note { outcome.records += 1 }
-                if header.kind == .deleted || header.kind == .expired { outcome.tombstones += 1 }
+        records.removeAll(keepingCapacity: true)
+        var previous = RecordHeader()
+        while !payload.isEmpty {
+            guard let header = RecordHeader(taking: &payload, after: previous) else { return false }
+            previous = header
+            let (key, value) = (payload.take(header.keyBytes), payload.take(header.valueBytes))
+            if let record = LogRecord(header, key: key, value: value) {
+                records.append(record)
+            } else {
+                let note = LogNotes.Note(number: header.version.time, bytes: Array(value))
+                outcome.notes.keepNewest(String(decoding: key, as: UTF8.self), note)
             }
-            next += header.recordBytes
+        }
+        if position >= entry.start {
+            body(records)
+            outcome.records += records.count
+            outcome.tombstones += records.count { $0.kind != .live }
         }
         outcome.flushed = min(position, frame.flushed)
         outcome.end += frame.frameBytes

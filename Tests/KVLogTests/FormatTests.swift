@@ -45,24 +45,54 @@ import Testing
     /// By the tables of docs/log.md, not by the module's own reader.
     @Test func bytesAreAsDocumented() throws {
         let log = try Loaded(disk).recovery.start(now: 0)
-        let row = Row("color", "green", at: 0x1122, deadline: 77)
-        log.makeAppender().append(row)
+        let appender = log.makeAppender()
+        appender.append(Row("color", "green", at: 0x1122, deadline: 77))
+        appender.append(Row(deleted: "a", at: 0x1123))
         try log.close()
         let file = try #require(try disk.names().first { $0.hasPrefix("log") })
         let bytes = try #require(disk.contents(of: file))
         func number(_ offset: Int, _ count: Int) -> UInt64 {
             bytes[offset..<(offset + count)].reversed().reduce(0) { $0 << 8 | UInt64($1) }
         }
-        #expect(String(decoding: bytes[..<8], as: UTF8.self) == "ShardKV\n" && number(8, 4) == 1)
+        #expect(String(decoding: bytes[..<8], as: UTF8.self) == "ShardKV\n" && number(8, 4) == 2)
         #expect(number(32, 4) == 2 && number(36, 4) == 2 && String(decoding: bytes[40..<44], as: UTF8.self) == "c1n1")
         let frame = 4096
-        #expect(number(frame + 4, 4) == 48 && number(frame + 8, 8) == 4096 && number(frame + 16, 8) == 4096)
-        #expect(number(frame + 24, 4) == UInt64(linux_crc32c(0, Array(bytes[(frame + 32)...]), 48)))
-        let record = frame + 32
-        #expect(number(record, 8) == 0x1122 && number(record + 8, 8) == 1 && number(record + 16, 8) == 77)
-        #expect(number(record + 24, 8) == 5 | 5 << 31)
-        #expect(String(decoding: bytes[(record + 32)..<(record + 42)], as: UTF8.self) == "colorgreen")
-        #expect(bytes.count == record + 48)
+        #expect(number(frame + 4, 4) == 22 && number(frame + 8, 8) == 4096 && number(frame + 16, 8) == 4096)
+        #expect(number(frame + 24, 4) == UInt64(linux_crc32c(0, Array(bytes[(frame + 32)...]), 22)))
+        let first: [UInt8] = [20, 5, 0xa2, 0x22, 1, 77] + Array("colorgreen".utf8)
+        let second: [UInt8] = [5, 0, 1, 0, 77] + Array("a".utf8)
+        let padding: [UInt8] = [0, 0]
+        #expect(Array(bytes[(frame + 32)...]) == first + second + padding)
+    }
+
+    @Test func neighboursMayDifferInAnyBits() throws {
+        let log = try Loaded(disk).recovery.start(now: 0)
+        let appender = log.makeAppender()
+        var random = SeededRandom(seed: 2)
+        func number() -> UInt64 { UInt64.max >> Int.random(in: 0...64, using: &random) }
+        var rows: [String: Row] = [:]
+        for index in 0..<2000 {
+            var row = Row("\(index)", String(repeating: "v", count: index % 150), at: number(), deadline: number())
+            row.version.writer = number()
+            rows[row.key] = row
+            appender.append(row)
+            if index % 10 == 9 { #expect(log.flush(now: 0)) }
+        }
+        #expect(try Loaded(disk).rows == rows)
+    }
+
+    @Test func aRecordCannotReachBeyondItsFrame() {
+        func isRead(_ bytes: [UInt8]) -> Bool {
+            bytes.withUnsafeBytes { bytes in
+                var rest = bytes
+                return RecordHeader(taking: &rest, after: RecordHeader()) != nil
+            }
+        }
+        let whole: [UInt8] = [4, 1, 0x80, 1, 0, 0, 65, 66]
+        #expect(isRead(whole))
+        for count in whole.indices { #expect(!isRead(Array(whole[..<count]))) }
+        let greatest = [UInt8](repeating: 0xff, count: 9) + [1]
+        for start in [greatest, [0] + greatest, [0xff] + greatest] { #expect(!isRead(start + whole)) }
     }
 
     @Test func recordsOfAnySizeComeBack() throws {
@@ -111,7 +141,7 @@ import Testing
         let file = try #require(try disk.names().first { $0.hasPrefix("log") })
         let first = try damaged(file) { $0[SegmentHeader.size + 60] ^= 1 }
         #expect(first.rows.count == 36)
-        #expect(first.faults == [.damaged(file: file, bytes: 4096..<(4096 + 32 + 4 * 48))])
+        #expect(first.faults == [.damaged(file: file, bytes: 4096..<(4096 + 32 + 72))])
         let last = try #require(disk.contents(of: file)?.lastIndex { $0 != 0 })
         let torn = try damaged(file) { $0[last] ^= 1 }
         #expect(torn.rows.count == 36 && torn.faults.isEmpty)

@@ -141,8 +141,7 @@ def checkpoint(report: Report, options: Namespace) -> None:
     for name, runs in (("during a checkpoint", during), ("after it", after)):
         cells = {f"{each}, ms": spread([run[f"{each}_us"] / 1000 for run in runs]) for each in ("p99", "max")}
         report.row({f"{options.keys:,} keys": name, "runs": len(runs), **cells})
-    sizes = {"of records with their headers": 80, "of keys and values": 48}
-    cells = {f"per byte {name}": f"{written / count / size:.2f}" for name, size in sizes.items()}
+    cells = {"per byte of keys and values": f"{written / count / 48:.2f}"}
     report.row({"bytes written, log and checkpoint": f"{count:,} Sets", **cells, "target": WRITTEN_TARGET})
 
 

@@ -1,0 +1,108 @@
+import KVCore
+
+/// What stands before a record's key and value in a file. Shape: five varints (docs/log.md).
+///
+/// Neighbours in a frame mostly share their writer and the upper bits of their times, so only the bits that differ from
+/// the previous header are written.
+struct RecordHeader {
+    enum Kind: UInt64 {
+        case live = 0
+        case deleted = 1
+        case expired = 2
+        /// A note: the key is its name, the version's time its number.
+        case note = 3
+    }
+
+    var version = Version.none
+    var deadline: UInt64 = 0
+    var kind = Kind.live
+    var keyBytes = 0
+    var valueBytes = 0
+
+    /// Two lengths of 5 bytes, and three numbers of 10.
+    private static let maxBytes = 40
+
+    /// The room that the record needs in a frame. A multiple of 8, so the frame's padding fits too.
+    var maxRecordBytes: Int { Self.maxBytes + (keyBytes + valueBytes + 7) & ~7 }
+
+    /// - Returns: where the key goes.
+    @inline(__always)
+    func write(to start: UnsafeMutableRawPointer, after previous: RecordHeader) -> UnsafeMutableRawPointer {
+        var next = start
+        next.put(varint: UInt64(keyBytes) << 2 | kind.rawValue)
+        next.put(varint: UInt64(valueBytes))
+        next.put(varint: version.time ^ previous.version.time)
+        next.put(varint: version.writer ^ previous.version.writer)
+        next.put(varint: deadline ^ previous.deadline)
+        return next
+    }
+}
+
+extension RecordHeader {
+    init(_ record: LogRecord) {
+        let kind: Kind =
+            switch record.kind {
+            case .live: .live
+            case .deleted: .deleted
+            case .expired: .expired
+            }
+        self.init(
+            version: record.version,
+            deadline: record.deadline,
+            kind: kind,
+            keyBytes: record.key.count,
+            valueBytes: record.value.count
+        )
+    }
+
+    /// Takes a header from the start of `bytes`. Nil = they end before the record does.
+    @inline(__always)
+    init?(taking bytes: inout UnsafeRawBufferPointer, after previous: RecordHeader) {
+        guard let first = bytes.takeVarint(), let value = bytes.takeVarint(), let time = bytes.takeVarint(),
+            let writer = bytes.takeVarint(), let deadline = bytes.takeVarint(),
+            value <= bytes.count, first >> 2 <= UInt64(bytes.count) - value
+        else { return nil }
+        self.init(
+            version: Version(time: time ^ previous.version.time, writer: writer ^ previous.version.writer),
+            deadline: deadline ^ previous.deadline,
+            kind: Kind(rawValue: first & 3)!,
+            keyBytes: Int(first >> 2),
+            valueBytes: Int(value)
+        )
+    }
+}
+
+extension UnsafeMutableRawPointer {
+    @inline(__always)
+    fileprivate mutating func put(varint number: UInt64) {
+        var rest = number
+        while rest >= 0x80 {
+            storeBytes(of: UInt8(truncatingIfNeeded: rest) | 0x80, as: UInt8.self)
+            rest >>= 7
+            self += 1
+        }
+        storeBytes(of: UInt8(truncatingIfNeeded: rest), as: UInt8.self)
+        self += 1
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    /// Removes the first bytes, and returns them.
+    @inline(__always)
+    mutating func take(_ count: Int) -> Self {
+        defer { self = Self(rebasing: self[count...]) }
+        return Self(rebasing: self[..<count])
+    }
+
+    @inline(__always)
+    fileprivate mutating func takeVarint() -> UInt64? {
+        var number: UInt64 = 0
+        for index in 0..<Swift.min(count, 10) {
+            number |= UInt64(self[index] & 0x7f) &<< UInt64(7 * index)
+            if self[index] >= 0x80 { continue }
+            _ = take(index + 1)
+            return number
+        }
+        return nil
+    }
+}
