@@ -109,7 +109,10 @@ struct Segment {
 
     @inline(__always)
     func prefetchEntry(at index: Int) {
-        if index < capacity { linux_prefetch(slots[index].isEmpty ? nil : slots[index].entry.address) }
+        guard index < capacity, !slots[index].isEmpty else { return }
+        linux_prefetch(slots[index].entry.address)
+        // The key may begin in the next cache line.
+        linux_prefetch(slots[index].entry.keyAddress)
     }
 
     @inline(__always)

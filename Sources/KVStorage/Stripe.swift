@@ -77,6 +77,11 @@ public struct Stripe {
         }
     }
 
+    /// Starts loading the counters that the insertion of a new key changes.
+    public func prefetchSegment(_ hash: UInt64) {
+        if let segment = Segment(reference(hash)) { linux_prefetch(segment.header) }
+    }
+
     /// Starts loading the digest that a write changes, unless it changes a record's deadline: then there are two.
     public func prefetchDigest(_ fingerprint: UInt64, deadline: UInt64) {
         state.pointee.digests.prefetch(fingerprint, deadline: deadline)
