@@ -79,7 +79,7 @@ typedef struct {
     shardkv_reason reason;
     /* For people; never NULL, may be empty. */
     const char *message;
-    /* How many requests waited behind this one at the server; 0 = none, or unknown. */
+    /* How many requests the server answered before this one in its pass; 0 = none, or unknown. */
     uint16_t load;
     /* Wait as long before asking the same server for the same again; 0 = it said nothing. */
     uint16_t retry_after_ms;
