@@ -36,7 +36,7 @@ struct MapChange: ParsableArguments {
             let path = options.shardMapPath
             let destination = try await MapDestination.open(path: path, registry: registry, current)
             let before = "\(path.isEmpty ? "shardmap.json" : path).before"
-            try MapDestination.replaceFile(before, with: current.renumbered(after: last).json())
+            try FollowedFile.replace(before, with: current.renumbered(after: last).json(), mode: 0o644)
             let back = "the way back: shardkv shardmap publish \(before)"
             do throws(CommandFailure) {
                 for step in steps {

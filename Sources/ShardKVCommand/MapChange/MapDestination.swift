@@ -37,32 +37,6 @@ struct MapDestination {
             case .isOld(let why), .refused(let why): throw CommandFailure("the new shard map is refused: \(why)")
             }
         }
-        if !path.isEmpty { try Self.replaceFile(path, with: map.json()) }
-    }
-
-    /// In one step, so that nobody reads half of it. A symbolic link stays one.
-    static func replaceFile(_ path: String, with text: String) throws(CommandFailure) {
-        var target = path
-        if let resolved = realpath(path, nil) {
-            target = String(cString: resolved)
-            free(resolved)
-        } else if errno != ENOENT {
-            throw failure(path)
-        }
-        let next = "\(target).\(getpid()).next"
-        var information = stat()
-        let mode = stat(target, &information) == 0 ? information.st_mode & 0o777 : 0o644
-        let file = Glibc.open(next, O_WRONLY | O_CREAT | O_EXCL, mode)
-        guard file >= 0 else { throw failure(next) }
-        let isWritten = text.withCString { Glibc.write(file, $0, strlen($0)) == strlen($0) } && fsync(file) == 0
-        close(file)
-        guard isWritten, rename(next, target) == 0 else {
-            defer { unlink(next) }
-            throw failure(target)
-        }
-    }
-
-    private static func failure(_ path: String) -> CommandFailure {
-        CommandFailure("cannot write the shard map \(path): \(String(cString: strerror(errno)))")
+        if !path.isEmpty { try FollowedFile.replace(path, with: map.json(), mode: 0o644) }
     }
 }

@@ -6,17 +6,14 @@ import KVSharding
 struct TokenFile {
     private let path: String
     private var lines: [Substring]
-    private var mode: mode_t = 0o600
 
     /// A file that is not there is empty.
     init(path: String) throws(CommandFailure) {
         self.path = path
-        var status = stat()
-        guard stat(path, &status) == 0 else {
+        guard access(path, F_OK) == 0 else {
             lines = []
             return
         }
-        mode = status.st_mode & 0o777
         lines = try Self.read(path).split(whereSeparator: \.isNewline)
     }
 
@@ -48,17 +45,6 @@ struct TokenFile {
 
     /// Servers see the file before or after the change.
     func write() throws(CommandFailure) {
-        let new = "\(path).new"
-        let bytes = Array((lines.joined(separator: "\n") + "\n").utf8)
-        let descriptor = open(new, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
-        guard descriptor >= 0 else { throw failure(new) }
-        let count = Glibc.write(descriptor, bytes, bytes.count)
-        let isWritten = count == bytes.count && fsync(descriptor) == 0
-        close(descriptor)
-        guard isWritten, rename(new, path) == 0 else { throw failure(path) }
-    }
-
-    private func failure(_ path: String) -> CommandFailure {
-        CommandFailure("\(path) cannot be written: \(String(cString: strerror(errno)))")
+        try FollowedFile.replace(path, with: lines.joined(separator: "\n") + "\n", mode: 0o600)
     }
 }
