@@ -47,7 +47,12 @@ struct BackupCommand: AsyncParsableCommand {
             do throws(CommandFailure) {
                 return try await reader.read(shard) { records throws(CommandFailure) in try backup.append(records) }
             } catch {
-                if backup.hasFailed || attempt == Self.attempts { throw error }
+                if backup.hasFailed { throw error }
+                if attempt == Self.attempts {
+                    throw CommandFailure(
+                        "\(error.message); the backup is unfinished: see shardkv status, delete \(directory), and try again"
+                    )
+                }
             }
             try? await Task.sleep(for: .milliseconds(200 << attempt))
         }
