@@ -53,11 +53,6 @@ package final class Recovery: Sendable {
     /// Reads one more file. Several threads may do so at once.
     /// - Returns: False = there was none left.
     package func loadNext(_ body: (LogRecord) -> Void) -> Bool {
-        loadNextInBatches { for record in $0 { body(record) } }
-    }
-
-    /// The same, with many records in each call of `body`.
-    package func loadNextInBatches(_ body: ([LogRecord]) -> Void) -> Bool {
         let index = state.withLock { state in
             defer { state.next += 1 }
             return state.next

@@ -32,8 +32,7 @@ struct SegmentReader: ~Copyable {
         window.bytes(at: 0, count: SegmentHeader.size).flatMap { SegmentHeader($0) }
     }
 
-    /// - Parameter body: gets the records of each frame.
-    mutating func read(_ body: ([LogRecord]) -> Void) -> Outcome {
+    mutating func read(_ body: (LogRecord) -> Void) -> Outcome {
         var outcome = Outcome()
         // Up to where all was on the disk; found out at the first bad frame.
         var flushedEnd = entry.end
@@ -52,7 +51,7 @@ struct SegmentReader: ~Copyable {
     }
 
     /// The frame at the outcome's end. False = there is no whole one.
-    private mutating func readFrame(_ outcome: inout Outcome, _ body: ([LogRecord]) -> Void) -> Bool {
+    private mutating func readFrame(_ outcome: inout Outcome, _ body: (LogRecord) -> Void) -> Bool {
         let position = outcome.end
         guard let frame = frame(at: position),
             var payload = window.bytes(at: position + FrameHeader.size, count: frame.payloadBytes),
@@ -72,7 +71,7 @@ struct SegmentReader: ~Copyable {
             }
         }
         if position >= entry.start {
-            body(records)
+            for record in records { body(record) }
             outcome.records += records.count
             outcome.tombstones += records.count { $0.kind != .live }
         }

@@ -25,12 +25,19 @@ package struct FoundRecords: Sendable {
             ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
         }
         var time: UInt64 = 0
-        while recovery.loadNextInBatches({ records in
-            time = records.reduce(time) { max($0, $1.version.time) }
-            for first in stride(from: 0, to: records.count, by: Self.prefetchCount) {
-                Self.merge(records[first...].prefix(Self.prefetchCount), into: stores, pool, now: now)
-            }
+        // Their first reader is alone with the records, or compares them before.
+        var loader = BulkLoader(stores: stores, pool: pool, now: now)
+        while recovery.loadNext({ record in
+            time = max(time, record.version.time)
+            loader.add(
+                key: record.key,
+                value: record.value,
+                version: record.version,
+                expiresAt: record.deadline,
+                kind: record.kind
+            )
         }) {}
+        loader.finish()
         self.time = time
         let notes = recovery.notes
         for (store, time) in zip(stores, NodeNote.numbers(notes[NodeNote.droppedTimes] ?? [])) {
@@ -43,41 +50,6 @@ package struct FoundRecords: Sendable {
         )
         self.stores = Dictionary(uniqueKeysWithValues: stores.enumerated().map { ($0.offset + 1, $0.element) })
             .filter { $0.value.statistics != ShardStatistics() || $0.value.droppedTime > 0 }
-    }
-
-    /// The cache misses of so many records overlap.
-    private static let prefetchCount = 32
-
-    /// Takes no locks: no other thread knows the stores yet.
-    private static func merge(
-        _ records: ArraySlice<LogRecord>,
-        into stores: [ShardStore],
-        _ pool: MemoryPool,
-        now: UInt64
-    ) {
-        let targets = records.map { record in
-            let (fingerprint, hash) = (RoutingHash.fingerprint(record.key), pool.hash(record.key))
-            let stripe = stores[Int(UInt32(truncatingIfNeeded: fingerprint)) % stores.count].stripe(hash)
-            stripe.prefetchSlot(hash)
-            stripe.prefetchSegment(hash)
-            stripe.prefetchDigest(fingerprint, deadline: record.deadline)
-            return (stripe: stripe, hash: hash, fingerprint: fingerprint)
-        }
-        for target in targets { target.stripe.prefetchRecord(target.hash) }
-        for (record, target) in zip(records, targets) {
-            // Their first reader is alone with them, or compares them before.
-            _ = target.stripe.merge(
-                key: record.key,
-                hash: target.hash,
-                fingerprint: target.fingerprint,
-                value: record.value,
-                version: record.version,
-                expiresAt: record.deadline,
-                kind: record.kind,
-                ignoresLimit: true,
-                now: now
-            )
-        }
     }
 }
 

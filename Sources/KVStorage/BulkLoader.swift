@@ -1,0 +1,124 @@
+import Glibc
+package import KVCore
+
+/// Merges many records, in any order, into stores that no other thread knows yet. The pool's limit does not hold.
+///
+/// A record first waits in the bin of its stripe. A full bin is merged at once, so its records meet one table while
+/// that is in the cache. They also lie side by side in memory afterwards, which makes the table cheaper to grow.
+package struct BulkLoader: ~Copyable {
+    /// In a bin, before the key and the value.
+    private struct Header {
+        let entry: EntryHeader
+        let stripe: Stripe
+        let hash: UInt64
+        let fingerprint: UInt64
+
+        /// With key and value, and padding.
+        var bytes: Int { MemoryLayout<Self>.stride + (entry.keyCount + Int(entry.valueCount) + 7) & ~7 }
+    }
+
+    private let stores: [ShardStore]
+    private let keyHash: KeyHash
+    private let now: UInt64
+    /// Only what is used of it costs memory. Nil = the system has none, and no record waits.
+    private let bins = Pages.map(bytes: binCount * binBytes)
+    private var usedBytes = [Int](repeating: 0, count: binCount)
+
+    private static let binCount = 256
+    private static let binBytes = 192 << 10
+    /// To copy a larger record costs more than its cache misses.
+    private static let maxRecordBytes = 512
+    /// The cache misses of so many records overlap.
+    private static let prefetchCount = 16
+
+    /// - Parameters:
+    ///   - stores: of all shards, in order.
+    ///   - now: milliseconds since 1970.
+    package init(stores: [ShardStore], pool: MemoryPool, now: UInt64) {
+        self.stores = stores
+        keyHash = pool.keyHash
+        self.now = now
+    }
+
+    deinit { if let bins { Pages.unmap(bins, bytes: Self.binCount * Self.binBytes) } }
+
+    /// As `Stripe.merge`. The record is in its store after `finish`.
+    package mutating func add(
+        key: UnsafeRawBufferPointer,
+        value: UnsafeRawBufferPointer,
+        version: Version,
+        expiresAt: UInt64,
+        kind: RecordKind
+    ) {
+        let (fingerprint, hash) = (RoutingHash.fingerprint(key), keyHash(key))
+        let stripe = stores[Int(UInt32(truncatingIfNeeded: fingerprint)) % stores.count].stripe(hash)
+        let entry = EntryHeader(
+            version: version,
+            deadline: expiresAt,
+            kind: kind,
+            keyCount: key.count,
+            valueCount: value.count
+        )
+        let header = Header(entry: entry, stripe: stripe, hash: hash, fingerprint: fingerprint)
+        guard let bins, header.bytes <= Self.maxRecordBytes else { return merge(header, key: key, value: value) }
+        // Stripes lie in a row, and the leading bits of the hash choose a quarter of one.
+        let bin = (Int(bitPattern: stripe.state) / StripeState.bytes * 4 + Int(hash >> 62)) % Self.binCount
+        if usedBytes[bin] + header.bytes > Self.binBytes { empty(bin) }
+        let start = bins + bin * Self.binBytes + usedBytes[bin]
+        let text = UnsafeMutableRawPointer(start.initializeMemory(as: Header.self, to: header) + 1)
+        if let source = key.baseAddress { memcpy(text, source, key.count) }
+        if let source = value.baseAddress { memcpy(text + key.count, source, value.count) }
+        usedBytes[bin] += header.bytes
+    }
+
+    /// Merges the records that still wait.
+    package mutating func finish() { for bin in 0..<Self.binCount { empty(bin) } }
+
+    private mutating func empty(_ bin: Int) {
+        guard let bins else { return }
+        var next = bins + bin * Self.binBytes
+        let end = next + exchange(&usedBytes[bin], with: 0)
+        while next < end {
+            visitSome(next..<end) { header, _ in
+                header.stripe.prefetchSlot(header.hash)
+                header.stripe.prefetchSegment(header.hash)
+                header.stripe.prefetchDigest(header.fingerprint, deadline: header.entry.deadline)
+            }
+            visitSome(next..<end) { header, _ in header.stripe.prefetchRecord(header.hash) }
+            next = visitSome(next..<end) { header, text in
+                let key = UnsafeRawBufferPointer(start: text, count: header.entry.keyCount)
+                let value = UnsafeRawBufferPointer(start: text + key.count, count: Int(header.entry.valueCount))
+                merge(header, key: key, value: value)
+            }
+        }
+    }
+
+    /// Visits the first `prefetchCount` records, and returns where the next one begins.
+    @inline(__always) @discardableResult
+    private func visitSome(
+        _ records: Range<UnsafeMutableRawPointer>,
+        _ visit: (Header, _ text: UnsafeRawPointer) -> Void
+    ) -> UnsafeMutableRawPointer {
+        var next = records.lowerBound
+        for _ in 0..<Self.prefetchCount where next < records.upperBound {
+            let header = next.load(as: Header.self)
+            visit(header, next + MemoryLayout<Header>.stride)
+            next += header.bytes
+        }
+        return next
+    }
+
+    private func merge(_ header: Header, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+        _ = header.stripe.merge(
+            key: key,
+            hash: header.hash,
+            fingerprint: header.fingerprint,
+            value: value,
+            version: header.entry.version,
+            expiresAt: header.entry.deadline,
+            kind: header.entry.kind,
+            ignoresLimit: true,
+            now: now
+        )
+    }
+}

@@ -1,0 +1,40 @@
+import KVCore
+import Testing
+
+@testable import KVStorage
+
+@Suite struct BulkLoaderTests {
+    /// Few stripes, so that bins fill; and values on both sides of the size that goes past the bins.
+    @Test func itStoresWhatSingleMergesWould() {
+        var random = SeededGenerator(seed: 1)
+        let pool = MemoryPool(hashSeed: 1)
+        let loaded = (0..<3).map { _ in ShardStore(pool: pool, stripeCount: 1) }
+        let merged = (0..<3).map { _ in ShardStore(pool: pool, stripeCount: 1) }
+        var loader = BulkLoader(stores: loaded, pool: pool, now: 100)
+        for _ in 0..<30_000 {
+            let record = Record(
+                key: Array("key \(random.next() % 10_000)".utf8),
+                value: Array(repeating: .random(in: 0...255, using: &random), count: Int(random.next() % 600)),
+                version: Version(time: random.next() >> 8, writer: 1),
+                expiresAt: [0, 50, 200].randomElement(using: &random)!,
+                kind: [.live, .live, .deleted, .expired].randomElement(using: &random)!
+            )
+            record.key.withUnsafeBytes { key in
+                merged[Int(RoutingHash.fnv1(key)) % 3].merge(record, now: 100)
+                record.value.withUnsafeBytes {
+                    loader.add(
+                        key: key,
+                        value: $0,
+                        version: record.version,
+                        expiresAt: record.expiresAt,
+                        kind: record.kind
+                    )
+                }
+            }
+        }
+        loader.finish()
+        for (one, other) in zip(loaded, merged) {
+            #expect(one.contents() == other.contents() && one.digests.read() == other.digests.read())
+        }
+    }
+}
