@@ -2,16 +2,16 @@ internal import Glibc
 package import KVSecurity
 internal import KVWire
 
-/// TLS between a connection's bytes and its socket.
+/// TLS between a connection's bytes and its socket. One thread owns it.
 package final class TLSLayer {
     /// Room that a read needs beyond what is asked for: records arrive whole.
     static let slackBytes = 2 * TLSSession.recordBytes
     /// How much is encrypted before the socket has taken it: a client that does not read holds no more.
     private static let chunkBytes = 256 << 10
 
-    package var session: TLSSession
+    @exclusivity(unchecked) package var session: TLSSession
     /// Ciphertext that the socket has not taken.
-    private var unsent = ByteQueue()
+    @exclusivity(unchecked) private var unsent = ByteQueue()
     /// The bytes for which it stands. Their sender still has them, and shows them again.
     private var unconfirmedBytes = 0
 
@@ -34,7 +34,7 @@ package final class TLSLayer {
 
     /// What a client speaks, by the first bytes that have arrived.
     package func greeting(_ arrived: UnsafeRawBufferPointer) -> Greeting {
-        if session.heldBytes > 0 || session.isEstablished || arrived.first != plainStart { return .secure }
+        if session.isEstablished || session.heldBytes > 0 || arrived.first != plainStart { return .secure }
         return .plain(isAccepted: acceptsPlain)
     }
 

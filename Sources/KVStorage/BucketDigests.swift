@@ -59,7 +59,7 @@ struct BucketDigests {
     }
 
     /// A record has taken the place of another one of its key.
-    @inline(__always)
+    @inline(always)
     func replace(_ old: EntryHeader, with new: EntryHeader, _ fingerprint: UInt64) {
         guard old.isLive && new.isLive else {
             // One of them is a tombstone, or both are.

@@ -35,7 +35,7 @@ public final class MemoryPool: Sendable {
     package func planCompaction() { allocator.planCompaction() }
 
     /// The hash that `ShardStore.stripe` and every call on a `Stripe` expect for `key`.
-    @inlinable
+    @inlinable @inline(__always)
     public func hash(_ key: UnsafeRawBufferPointer) -> UInt64 {
         keyHash(key)
     }

@@ -101,7 +101,7 @@ extension Stripe {
     /// Overwrites a record: in place when the new one takes the same memory. Tombstones replace records at any limit,
     /// and smaller values somewhat above it, since they take no more than what they free. False when there is no
     /// memory.
-    @inline(__always)
+    @inline(always)
     func replace(
         _ slot: UnsafeMutablePointer<Slot>,
         with header: EntryHeader,

@@ -11,10 +11,10 @@ struct StripeState: ~Copyable {
     let allocator: Allocator
     /// The store's, which all its stripes share.
     let digests: BucketDigests
-    var liveCount: Int32 = 0
+    @usableFromInline var liveCount: Int32 = 0
     var tombstoneCount: Int32 = 0
     /// Key and value bytes of the live records.
-    var liveBytes = 0
+    @usableFromInline var liveBytes = 0
     /// The greatest `Version.time` that was ever stored.
     var newestTime: UInt64 = 0
 
@@ -70,6 +70,7 @@ public struct Stripe {
                 let address = slots[index].entry.address
                 linux_prefetch(address)
                 linux_prefetch(address + 64)
+                if state.pointee.liveBytes > Int(state.pointee.liveCount) &* Self.smallBytes { prefetchRest(address) }
                 return
             }
             index &+= 1
@@ -77,8 +78,21 @@ public struct Stripe {
         }
     }
 
+    /// Keys and values up to this size need no more than the first lines prefetched.
+    @inlinable static var smallBytes: Int { 128 }
+
+    /// Starts loading as much of a record as the average one takes, up to about a kilobyte: its own size is not in the
+    /// cache yet.
+    @usableFromInline @inline(never)
+    func prefetchRest(_ address: UnsafeMutableRawPointer) {
+        let bytes = min(state.pointee.liveBytes / Int(state.pointee.liveCount), 1088)
+        for offset in stride(from: Self.smallBytes, to: EntryHeader.bytes + bytes, by: 64) {
+            linux_prefetch(address + offset)
+        }
+    }
+
     /// Starts loading the counters that the insertion of a new key changes.
-    public func prefetchSegment(_ hash: UInt64) {
+    func prefetchSegment(_ hash: UInt64) {
         if let segment = Segment(reference(hash)) { linux_prefetch(segment.header) }
     }
 

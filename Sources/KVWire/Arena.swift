@@ -64,12 +64,17 @@ package final class Arena {
     package func reset(capacity: Int = 0) {
         let wanted = max(capacity, initialCapacity)
         if wanted > state.pointee.capacity || state.pointee.capacity > max(wanted, 4 * initialCapacity) {
-            state.pointee.base.deallocate()
-            state.pointee.base = .allocate(byteCount: wanted, alignment: 16)
-            state.pointee.capacity = wanted
+            resize(to: wanted)
         }
         state.pointee.used = 0
         state.pointee.isOverflown = false
+    }
+
+    @inline(never)
+    private func resize(to capacity: Int) {
+        state.pointee.base.deallocate()
+        state.pointee.base = .allocate(byteCount: capacity, alignment: 16)
+        state.pointee.capacity = capacity
     }
 
     var allocator: UnsafeMutableRawPointer { UnsafeMutableRawPointer(cAllocator) }

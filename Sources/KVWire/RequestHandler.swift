@@ -1,14 +1,19 @@
 /// One request as it came off the wire. `payload` points into the connection's input and holds for the call.
-package struct RequestFrame {
+public struct RequestFrame {
     package var method: Method
     package var requestID: UInt32
     /// How long the caller waits, in milliseconds; 0 = it did not say.
     package var timeoutMilliseconds: UInt32
-    package var payload: UnsafeRawBufferPointer
+    // With these two it takes 32 bytes, so that a whole batch fits on the stack.
+    @usableFromInline let payloadCount: UInt32
+    @usableFromInline let payloadStart: UnsafeRawPointer?
     /// The connection's number, for an answer that comes later.
     package var connection: UInt64
 
-    @inlinable
+    /// The encoded request.
+    @inlinable @inline(__always)
+    public var payload: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: payloadStart, count: Int(payloadCount)) }
+
     package init(
         method: Method,
         requestID: UInt32,
@@ -19,11 +24,11 @@ package struct RequestFrame {
         self.method = method
         self.requestID = requestID
         self.timeoutMilliseconds = timeoutMilliseconds
-        self.payload = payload
+        payloadCount = UInt32(payload.count)
+        payloadStart = payload.baseAddress
         self.connection = connection
     }
 
-    @inlinable
     init(_ header: FrameHeader, payload: UnsafeRawBufferPointer, connection: UInt64) {
         self.init(
             method: Method(rawValue: header.code),
@@ -71,6 +76,11 @@ package struct LateAnswer: Sendable {
 /// Takes late answers to the connections of one handler, from any thread.
 package protocol LateAnswers: Sendable {
     func send(_ answer: LateAnswer)
+    func send(contentsOf answers: [LateAnswer])
+}
+
+extension LateAnswers {
+    package func send(contentsOf answers: [LateAnswer]) { for answer in answers { send(answer) } }
 }
 
 /// The service as a connection meets it: answers batches of requests on the thread that read them, or later through

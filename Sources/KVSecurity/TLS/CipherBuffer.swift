@@ -2,8 +2,8 @@
 package final class CipherBuffer {
     private static let keptBytes = 512 << 10
 
-    private var memory = UnsafeMutableRawBufferPointer(start: nil, count: 0)
-    package private(set) var count = 0
+    @exclusivity(unchecked) private var memory = UnsafeMutableRawBufferPointer(start: nil, count: 0)
+    @exclusivity(unchecked) package private(set) var count = 0
 
     package init() {}
 
