@@ -98,7 +98,14 @@ package final class RecordLog: Sendable {
 
     /// One step of what has time: deletes an old file, or sets room aside.
     /// - Returns: Whether there is more to do now.
-    package func tidy() -> Bool { write { (writer, _) in writer.tidy() } }
+    package func tidy() -> Bool {
+        // The system frees a file when it is closed, which takes long. Flushes do not wait for that.
+        let (hasMore, old) = write { (writer, _) in
+            let old = writer.catalog.dropped.first.flatMap { try? writer.catalog.disk.open($0, room: nil) }
+            return (writer.tidy(), old)
+        }
+        return withExtendedLifetime(old) { hasMore }
+    }
 
     /// Flushes, and notes that nothing is missing. Nothing may be appended any more.
     package func close() throws(DiskError) {

@@ -58,9 +58,13 @@ final class LoopMailbox: Sendable, LateAnswers {
         epoll.add(socket, events: interest, token: UInt64(UInt(bitPattern: connection)))
     }
 
+    func send(_ answer: LateAnswer) { add(CollectionOfOne(answer)) }
+
+    func send(contentsOf answers: [LateAnswer]) { add(answers) }
+
     /// The loop is woken for the first of several.
-    func send(_ answer: LateAnswer) {
-        lateAnswers.withLock { $0.append(answer) }
+    private func add(_ answers: some Collection<LateAnswer> & Sendable) {
+        lateAnswers.withLock { $0.append(contentsOf: answers) }
         if !hasLate.exchange(true, ordering: .acquiringAndReleasing) { wake() }
     }
 

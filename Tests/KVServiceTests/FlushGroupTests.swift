@@ -50,4 +50,12 @@ import Testing
         let headers = server.exchange([]).map(\.header)
         #expect(headers.count == 3 && headers.prefix(2).allSatisfy { $0.code == RPCError.notDurable.headerCode })
     }
+
+    @Test func writesThatComeAfterAFlushWaitForTheNextOne() {
+        #expect(server.exchange(set(1)).isEmpty && server.exchange(set(2)).isEmpty)
+        server.node.flushLog()
+        #expect(server.exchange(set(3)).map(\.header.requestID) == [1, 2])
+        server.node.flushLog()
+        #expect(server.exchange([]).map(\.header.requestID) == [3])
+    }
 }

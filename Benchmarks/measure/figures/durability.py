@@ -7,8 +7,10 @@ of all threads.
 
 from __future__ import annotations
 
+import os
 import re
 import tempfile
+import time
 from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -74,14 +76,32 @@ def sets(report: Report, options: Namespace) -> None:
             )
 
 
+def flushes(records: int, seconds: float) -> dict[str, float]:
+    """The disk alone: appends keys and values of so many records to a file with room set aside, and flushes."""
+    data, room, count = os.urandom(48 * records), 64 << 20, 0
+    with tempfile.TemporaryFile(buffering=0) as file:
+        os.posix_fallocate(file.fileno(), 0, room)
+        began = time.monotonic()
+        while time.monotonic() - began < seconds and file.tell() < room:
+            file.write(data)
+            os.fdatasync(file.fileno())
+            count += records
+        return {"ops_per_second": count / (time.monotonic() - began)}
+
+
 def durable(report: Report, options: Namespace) -> None:
     """Throughput of durable writes beside logged ones."""
+    report.text("The disk alone: each flush covers half the Sets in flight, as when a server works on the other half.")
     with ExitStack() as stack:
         servers = {level: stack.enter_context(ours(level)) for level in ("logged", "durable")}
+        for level in ("always", "everysec"):
+            servers[level] = stack.enter_context(valkey("--appendonly", "yes", "--appendfsync", level))
         for connections, depth in ((1, 1), (16, 16), (64, 64)):
             load = {"get_percent": 0, "connections": connections, "depth": depth, "seconds": options.seconds}
-            runs = in_turns(options.rounds, {name: partial(one.run, **load) for name, one in servers.items()})
             in_flight = connections * depth
+            turns = {name: partial(one.run, **load) for name, one in servers.items()}
+            turns["disk"] = partial(flushes, max(1, in_flight // 2), options.seconds)
+            runs = in_turns(options.rounds, turns)
             speed = ratios(runs["durable"], runs["logged"], "ops_per_second")
             report.row(
                 {
@@ -89,6 +109,9 @@ def durable(report: Report, options: Namespace) -> None:
                     "durable, Sets/s": f"{middle(runs['durable'], 'ops_per_second'):,.0f}",
                     "p99 µs": f"{middle(runs['durable'], 'p99_us'):,.0f}",
                     "durable / logged": spread(speed) + (f", target {DURABLE_TARGET}" if in_flight == 4096 else ""),
+                    "disk alone / logged": spread(ratios(runs["disk"], runs["logged"], "ops_per_second")),
+                    "Valkey always / everysec": spread(ratios(runs["always"], runs["everysec"], "ops_per_second")),
+                    "durable / Valkey always": spread(ratios(runs["durable"], runs["always"], "ops_per_second")),
                 }
             )
 

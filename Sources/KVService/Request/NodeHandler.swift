@@ -22,6 +22,7 @@ package final class NodeHandler: RequestHandler {
     let answers: any LateAnswers
     /// This thread's way to the disk; nil = the node keeps its records in memory only.
     let appender: LogAppender?
+    let flushQueue: FlushQueue?
     let isAlwaysDurable: Bool
     /// `Ablation.versions`
     let ignoresVersions: Bool
@@ -60,6 +61,11 @@ package final class NodeHandler: RequestHandler {
         isAlwaysDurable = node.log?.isAlwaysDurable ?? false
         ignoresVersions = node.ablations.contains(.versions)
         appender = node.log?.records.makeAppender()
+        if let log = node.log, let appender {
+            flushQueue = FlushQueue(log: log, answers: answers, appender: appender, meter: meter)
+        } else {
+            flushQueue = nil
+        }
         readSection = node.reclamation.makeReadSection()
         stamper = VersionStamper(writer: VersionStamper.writer(index + 1, of: node.process))
         storedSpreads.initialize(to: [])

@@ -147,10 +147,13 @@ extension NodeHandler {
     /// Why a write can't become durable now.
     @inline(never)
     func refusalOfDurable(_ kind: RecordKind, _ shard: Int) -> Refusal? {
+        let isAlone = node.table.readsUntil(shard) == ShardTable.alone
+        // The disk was well a moment ago. If it fails now, the flush tells.
+        if isAlone && progress.pointee.flushGroup?.method == .set { return nil }
         guard let log = node.log else { return .noDisk(shard: shard) }
         let state = log.records.state
         if !(kind == .live ? state.takesLiveRecords : state.takesTombstones) { return .diskFails }
-        if node.table.readsUntil(shard) == ShardTable.alone { return nil }
+        if isAlone { return nil }
         return node.publication(of: shard)?.withoutDisk.isEmpty == false ? .noDisk(shard: shard) : nil
     }
 

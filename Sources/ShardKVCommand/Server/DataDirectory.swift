@@ -1,9 +1,11 @@
+import Dispatch
 import KVLog
 import KVService
 import KVStorage
 import KVServer
 import Logging
 import NIOPosix
+import Synchronization
 
 /// A node's records on its disk: what was there at the start, and the threads that write.
 struct DataDirectory: Sendable {
@@ -53,18 +55,21 @@ struct DataDirectory: Sendable {
     func run(_ node: Node) async {
         let threads = NIOThreadPool(numberOfThreads: 2)
         threads.start()
-        let (signals, signal) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
-        node.onWaitingForDisk { signal.yield() }
+        let alarm = FlushAlarm()
+        node.onWaitingForDisk { alarm.ring() }
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
-                for await _ in signals { _ = try? await threads.runIfActive { node.flushLog() } }
-            }
-            group.addTask {
-                while !Task.isCancelled {
-                    try? await Task.sleep(for: .milliseconds(Self.flushMilliseconds))
-                    signal.yield()
+                await withTaskCancellationHandler {
+                    _ = try? await threads.runIfActive {
+                        var next = DispatchTime.now()
+                        while alarm.wait(until: next) {
+                            next = .now() + .milliseconds(Self.flushMilliseconds)
+                            node.flushLog()
+                        }
+                    }
+                } onCancel: {
+                    alarm.stop()
                 }
-                signal.finish()
             }
             group.addTask {
                 while !Task.isCancelled {
@@ -83,5 +88,28 @@ struct DataDirectory: Sendable {
     /// Nothing is missing on the disk afterwards.
     func close(_ logger: Logger) {
         do { try log.close() } catch { logger.error("the last records are not on the disk: \(error)") }
+    }
+}
+
+/// Wakes the thread that flushes: at once when a write waits, and otherwise by the clock.
+private final class FlushAlarm: Sendable {
+    private let semaphore = DispatchSemaphore(value: 0)
+    private let isRinging = Atomic(false)
+    private let isStopped = Atomic(false)
+
+    func ring() {
+        if !isRinging.exchange(true, ordering: .sequentiallyConsistent) { semaphore.signal() }
+    }
+
+    func stop() {
+        isStopped.store(true, ordering: .sequentiallyConsistent)
+        semaphore.signal()
+    }
+
+    /// - Returns: false = it was stopped.
+    func wait(until deadline: DispatchTime) -> Bool {
+        _ = semaphore.wait(timeout: deadline)
+        isRinging.store(false, ordering: .sequentiallyConsistent)
+        return !isStopped.load(ordering: .sequentiallyConsistent)
     }
 }
