@@ -111,7 +111,7 @@ let package = Package(
         .executableTarget(
             name: "ShardKVCommand",
             dependencies: [
-                "CEdit", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVLog",
+                "CEdit", "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVLog",
                 "KVService", "KVServer", "KVClient", "KVTransport", "KVGRPC", "ShardKV",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),

@@ -34,10 +34,12 @@ struct TokenCommand: ParsableCommand {
     }
 
     func run() throws {
-        var list = try TokenFile(path: file)
         let token = AccessToken.random()
-        try list.add(token.digest, for: name, allow: allow)
-        try list.write()
+        try FollowedFile.withLock(file) {
+            var list = try TokenFile(path: file)
+            try list.add(token.digest, for: name, allow: allow)
+            try list.write()
+        }
         try StandardStream.output.write("\(token.text)\n")
     }
 }

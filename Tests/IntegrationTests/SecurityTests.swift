@@ -159,5 +159,15 @@ extension ProcessTests {
                 #expect(try await cluster.server("n1").finish().errors.contains("needs --tls-certificate FILE"))
             }
         }
+
+        @Test func tokensThatAreMadeAtOnceAreAllListed() async throws {
+            let file = FileManager.default.temporaryDirectory.appendingPathComponent("shardkv-\(UUID())")
+            defer { try? FileManager.default.removeItem(at: file) }
+            let commands = try (0..<20).map {
+                try RunningProcess(["token", "t\($0)", "--allow", "read", "--file", file.path])
+            }
+            for command in commands { _ = try await command.finish() }
+            #expect(try String(contentsOf: file, encoding: .utf8).split(separator: "\n").count == 20)
+        }
     }
 }

@@ -1,18 +1,13 @@
+import CLinux
 import Glibc
 
 /// A file that servers follow, and that a command changes: the shard map, the tokens.
 enum FollowedFile {
-    /// Replaces it in one step, so that nobody reads half of it. It keeps its owner, group and mode, because the
-    /// servers may run as another user. A symbolic link stays one.
+    /// Replaces it in one step, so that nobody reads half of it. It keeps its owner, group, mode and ACL, because
+    /// the servers may run as another user. A symbolic link stays one.
     /// - Parameter mode: of a file that is not there yet.
     static func replace(_ path: String, with text: String, mode: mode_t) throws(CommandFailure) {
-        var target = path
-        if let resolved = realpath(path, nil) {
-            target = String(cString: resolved)
-            free(resolved)
-        } else if errno != ENOENT {
-            throw failure(path)
-        }
+        let target = try resolve(path)
         let next = "\(target).\(getpid()).next"
         let file = open(next, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode)
         guard file >= 0 else { throw failure(next) }
@@ -20,17 +15,57 @@ enum FollowedFile {
             close(file)
             unlink(next)
         }
-        var old = stat()
-        if stat(target, &old) == 0 {
-            guard fchmod(file, old.st_mode & 0o777) == 0 else { throw failure(next) }
-            guard fchown(file, old.st_uid, old.st_gid) == 0 || old.st_mode & S_IROTH != 0 else {
-                throw CommandFailure(
-                    "\(path) would get another owner or group, and servers could not read it: run this as root"
-                )
-            }
-        }
+        try copyAccess(of: target, to: file)
         guard write(file, text, text.utf8.count) == text.utf8.count, fsync(file) == 0, rename(next, target) == 0 else {
             throw failure(target)
+        }
+        let folder = try openFolder(of: target)
+        defer { close(folder) }
+        fsync(folder)
+    }
+
+    /// Runs `body` while no other command does so for the same file.
+    static func withLock(_ path: String, _ body: () throws -> Void) throws {
+        // The file itself is another one after each change.
+        let folder = try openFolder(of: resolve(path))
+        defer { close(folder) }
+        for _ in 0..<1000 {
+            if flock(folder, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK { return try body() }
+            usleep(10_000)
+        }
+        throw CommandFailure("the folder of \(path) is locked: keep the file outside of data directories")
+    }
+
+    private static func resolve(_ path: String) throws(CommandFailure) -> String {
+        if let resolved = realpath(path, nil) {
+            defer { free(resolved) }
+            return String(cString: resolved)
+        }
+        guard errno == ENOENT else { throw failure(path) }
+        var link = stat()
+        if lstat(path, &link) == 0 { throw CommandFailure("\(path) is a link to nothing: create its target first") }
+        return path
+    }
+
+    private static func openFolder(of path: String) throws(CommandFailure) -> Int32 {
+        let name = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
+        let folder = open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard folder >= 0 else { throw failure(path) }
+        return folder
+    }
+
+    private static func copyAccess(of path: String, to file: Int32) throws(CommandFailure) {
+        var old = stat()
+        guard stat(path, &old) == 0 else { return }
+        let name = "system.posix_acl_access"
+        var list = [UInt8](repeating: 0, count: 64 << 10)
+        let count = getxattr(path, name, &list, list.count)
+        guard fchmod(file, old.st_mode & 0o777) == 0, count <= 0 || fsetxattr(file, name, list, count, 0) == 0 else {
+            throw failure(path)
+        }
+        let keepsReaders = old.st_mode & S_IROTH != 0 || old.st_uid == geteuid() && old.st_mode & S_IRWXG == 0
+        guard fchown(file, old.st_uid, old.st_gid) == 0 || keepsReaders else {
+            throw CommandFailure("\(path) would get another owner or group, and lose readers: run this as root")
         }
     }
 
