@@ -12,6 +12,8 @@ struct Catalog: Sendable {
     /// Files that do not count any more. They go in this order.
     private(set) var dropped: [String]
     private(set) var spares: [String]
+    /// Room for the checkpoint under way, which the log must not take: only a checkpoint makes the log shorter.
+    private var checkpointSpares: [String] = []
     private var nextNumber: UInt64
     /// Whether `manifest` is the one on the disk.
     private(set) var isCommitted = false
@@ -30,7 +32,7 @@ struct Catalog: Sendable {
         self.ablations = ablations
         self.manifest = manifest
         let files = names.compactMap(FileName.init)
-        nextNumber = (files.map(\.number).max() ?? 0) + 1
+        nextNumber = ((files.map(\.number) + manifest.files.map(\.number)).max() ?? 0) + 1
         lastStep = manifest.step
         // A power cut may have taken the room of a spare file.
         let isSpare = { (file: FileName) in file.kind == nil && (try? disk.open(file.name, room: segmentBytes)) != nil }
@@ -86,7 +88,8 @@ struct Catalog: Sendable {
         usesReserve: Bool
     ) throws(DiskError) -> Segment {
         let room = max(segmentBytes, SegmentHeader.size + (notes?.size ?? 0) + (first?.size ?? 0))
-        let spare = try takeSpare(usesReserve: usesReserve)
+        let isSetAside = kind == .checkpoint && !checkpointSpares.isEmpty
+        let spare = isSetAside ? checkpointSpares.removeLast() : try takeSpare(usesReserve: usesReserve)
         let file: any DiskFile
         do {
             file = try disk.open(spare, room: room)
@@ -108,6 +111,27 @@ struct Catalog: Sendable {
             try? disk.remove(name)
             throw error
         }
+    }
+
+    /// Sets one more file aside for the checkpoint. False = there is no room for it.
+    mutating func reserveForCheckpoint(usesReserve: Bool) -> Bool {
+        let known = fullness
+        guard let spare = try? takeSpare(usesReserve: usesReserve) else {
+            // The log still has room in its own file.
+            fullness = known
+            return false
+        }
+        checkpointSpares.append(spare)
+        return true
+    }
+
+    /// The checkpoint is over. These files go, and the room that it has not used.
+    mutating func endCheckpoint(dropping names: [String]) { dropped += names + exchange(&checkpointSpares, with: []) }
+
+    /// The disk is full, and a checkpoint of this size fits into the reserve and frees more than it takes.
+    func gainsRoom(byCheckpointOf bytes: Int) -> Bool {
+        let freed = manifest.files.reduce(0) { $0 + ($1.end ?? 0) }
+        return fullness != nil && bytes < spares.count * segmentBytes && freed > bytes + segmentBytes
     }
 
     private mutating func takeSpare(usesReserve: Bool) throws(DiskError) -> String {

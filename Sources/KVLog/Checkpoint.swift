@@ -73,7 +73,7 @@ package final class Checkpoint: Sendable {
             defer { files.sealed = [] }
             return files.sealed.map(\.name)
         }
-        log.drop(names)
+        log.endCheckpoint(dropping: names)
     }
 
     private static func seal(_ files: inout Files) {

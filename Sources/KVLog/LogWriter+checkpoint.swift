@@ -44,6 +44,6 @@ extension LogWriter {
             throw error
         }
         // The old checkpoint, then the log from its beginning.
-        catalog.drop(known.files.filter { !isKept($0) }.map(\.name))
+        catalog.endCheckpoint(dropping: known.files.filter { !isKept($0) }.map(\.name))
     }
 }

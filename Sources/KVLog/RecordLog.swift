@@ -140,7 +140,8 @@ extension RecordLog {
         switch state {
         case .healthy: lastLogBytes.load(ordering: .relaxed) > max(liveBytes, segmentBytes)
         case .incomplete: true
-        case .full, .failed: false
+        case .full: writer.withLock { $0.catalog.gainsRoom(byCheckpointOf: liveBytes) }
+        case .failed: false
         }
     }
 
@@ -153,9 +154,15 @@ extension RecordLog {
     ///
     /// If records were missing when the directory was read, begin only when the shards were compared with their
     /// replicas, or have none: a complete checkpoint says that nothing is missing.
+    /// - Parameter bytes: about what it will take. That room is set aside, as far as the disk has it.
     /// - Throws: The disk's reason.
-    package func beginCheckpoint() throws(DiskError) -> Checkpoint {
+    package func beginCheckpoint(bytes: Int) throws(DiskError) -> Checkpoint {
         let start = try write { (writer, appenders) throws(DiskError) in try writer.beginCheckpoint(appenders) }
+        let usesReserve = writer.withLock { $0.catalog.gainsRoom(byCheckpointOf: bytes) }
+        // Flushes go on between two files.
+        for _ in stride(from: 0, to: bytes, by: segmentBytes) {
+            guard write({ (writer, _) in writer.catalog.reserveForCheckpoint(usesReserve: usesReserve) }) else { break }
+        }
         return Checkpoint(log: self, frameBytes: signals.frameBytes, start: start)
     }
 
@@ -169,5 +176,7 @@ extension RecordLog {
         try write { (writer, appenders) throws(DiskError) in try writer.install(files, from: start, appenders) }
     }
 
-    func drop(_ names: [String]) { write { (writer, _) in writer.catalog.drop(names) } }
+    func endCheckpoint(dropping names: [String]) {
+        write { (writer, _) in writer.catalog.endCheckpoint(dropping: names) }
+    }
 }

@@ -105,10 +105,15 @@ package final class Recovery: Sendable {
 
     /// Begins the log that goes on where the files end. Everything must have been loaded.
     /// - Parameter now: by the clock that `RecordLog.flush` is given.
-    /// - Throws: The disk's reason: nothing can be written there.
+    /// - Throws: The disk's reason: nothing can be written there, or a file that is there could not be opened.
     package func start(now: UInt64) throws(DiskError) -> RecordLog {
         let names = try disk.names()
         var manifest = manifest
+        // The file may be intact, and the next checkpoint would delete it.
+        for case (let file, nil) in zip(manifest.files, state.withLock { $0.outcomes }) where names.contains(file.name)
+        {
+            throw DiskError("read \(file.name)", "check its owner and mode, or move it away to go on without it")
+        }
         // A killed process leaves writes that were read just now, and that a power cut could still take.
         for case (let file, let outcome?) in zip(manifest.files, state.withLock { $0.outcomes }) where file.end == nil {
             try disk.open(file.name, room: 0).writeAgain(outcome.flushed..<outcome.end)

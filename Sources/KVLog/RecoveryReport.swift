@@ -52,6 +52,8 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
     case disk(DiskError)
     /// There is nothing in it, and no identity was given to begin one.
     case noData
+    /// The records do not fit into what the system gives the process.
+    case noMemory
     /// Both copies of the manifest are damaged or missing, but there are records.
     case noManifest
     case otherFormat(Int)
@@ -61,6 +63,7 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
         switch self {
         case .disk(let error): "\(error)"
         case .noData: "the directory holds no data of a node"
+        case .noMemory: "the system has no memory for its records: raise the limits of the process (ulimit -v)"
         case .noManifest:
             """
             the files \(Manifest.names.joined(separator: " and ")) are damaged or missing, and without them no record can be \

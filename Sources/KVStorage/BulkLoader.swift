@@ -23,6 +23,8 @@ package struct BulkLoader: ~Copyable {
     /// Only what is used of it costs memory. Nil = the system has none, and no record waits.
     private let bins = Pages.map(bytes: binCount * binBytes)
     private var usedBytes = [Int](repeating: 0, count: binCount)
+    /// False = the system had no memory for a record.
+    package private(set) var isComplete = true
 
     private static let binCount = 256
     private static let binBytes = 192 << 10
@@ -79,13 +81,13 @@ package struct BulkLoader: ~Copyable {
         var next = bins + bin * Self.binBytes
         let end = next + exchange(&usedBytes[bin], with: 0)
         while next < end {
-            visitSome(next..<end) { header, _ in
+            Self.visitSome(next..<end) { header, _ in
                 header.stripe.prefetchSlot(header.hash)
                 header.stripe.prefetchSegment(header.hash)
                 header.stripe.prefetchDigest(header.fingerprint, deadline: header.entry.deadline)
             }
-            visitSome(next..<end) { header, _ in header.stripe.prefetchRecord(header.hash) }
-            next = visitSome(next..<end) { header, text in
+            Self.visitSome(next..<end) { header, _ in header.stripe.prefetchRecord(header.hash) }
+            next = Self.visitSome(next..<end) { header, text in
                 let key = UnsafeRawBufferPointer(start: text, count: header.entry.keyCount)
                 let value = UnsafeRawBufferPointer(start: text + key.count, count: Int(header.entry.valueCount))
                 merge(header, key: key, value: value)
@@ -95,7 +97,7 @@ package struct BulkLoader: ~Copyable {
 
     /// Visits the first `prefetchCount` records, and returns where the next one begins.
     @inline(__always) @discardableResult
-    private func visitSome(
+    private static func visitSome(
         _ records: Range<UnsafeMutableRawPointer>,
         _ visit: (Header, _ text: UnsafeRawPointer) -> Void
     ) -> UnsafeMutableRawPointer {
@@ -108,8 +110,8 @@ package struct BulkLoader: ~Copyable {
         return next
     }
 
-    private func merge(_ header: Header, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
-        _ = header.stripe.merge(
+    private mutating func merge(_ header: Header, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+        let outcome = header.stripe.merge(
             key: key,
             hash: header.hash,
             fingerprint: header.fingerprint,
@@ -120,5 +122,6 @@ package struct BulkLoader: ~Copyable {
             ignoresLimit: true,
             now: now
         )
+        if case .outOfMemory = outcome { isComplete = false }
     }
 }

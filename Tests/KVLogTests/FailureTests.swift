@@ -122,4 +122,51 @@ import Testing
             try #require(after.faults.isEmpty && after.rows.keys == before.rows.keys, "seed \(seed)")
         }
     }
+
+    /// Overwrites one key until the log has taken all room.
+    private func fillDisk() {
+        let used = disk.usedBytes
+        disk.setFaults { $0.capacity = used + (100 << 10) }
+        for time in 1..<5000 where log.state.takesLiveRecords {
+            appender.append(Row("k", "v", at: UInt64(time)))
+            log.flush(now: 0)
+        }
+        #expect(!log.state.takesLiveRecords)
+    }
+
+    @Test func aCheckpointFreesADiskThatTheLogHasFilled() throws {
+        fillDisk()
+        #expect(log.wantsCheckpoint(liveBytes: 100) && !log.wantsCheckpoint(liveBytes: 50 << 10))
+        try log.checkpoint([Row("k", "last", at: 5000)])
+        while log.tidy() {}
+        #expect(log.state == .healthy)
+        #expect(try reload().rows["k"]?.value == "last")
+    }
+
+    @Test func theLogLeavesACheckpointItsRoom() throws {
+        let checkpoint = try log.beginCheckpoint(bytes: 100 << 10)
+        fillDisk()
+        let sweep = checkpoint.makeAppender()
+        for key in 0..<300 { sweep.append(Row("\(key)", String(repeating: "v", count: 100), at: 1)) }
+        try checkpoint.finish()
+        #expect(try reload().rows.count == 301)
+    }
+
+    @Test func aFileThatCannotBeOpenedStopsTheStart() throws {
+        appender.append(Row("k", "v", at: 1))
+        try log.close()
+        let file = try disk.names().first { $0.hasPrefix("log") }
+        disk.setFaults { $0.forbidden = file }
+        #expect(throws: DiskError.self) { try Loaded(disk).recovery.start(now: 0) }
+        disk.setFaults { $0.forbidden = nil }
+        #expect(try reload().rows["k"] != nil)
+    }
+
+    @Test func theNameOfAMissingFileIsNotUsedAgain() throws {
+        try log.close()
+        let missing = try disk.names().filter { !$0.hasPrefix("manifest") }
+        for name in missing { try disk.remove(name) }
+        _ = try Loaded(disk).recovery.start(now: 0)
+        #expect(try !disk.names().contains { $0.hasPrefix("log") && missing.contains($0) })
+    }
 }

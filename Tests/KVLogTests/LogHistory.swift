@@ -187,7 +187,7 @@ struct LogHistory {
 
     private mutating func sweepOn() {
         guard var sweep else {
-            guard let checkpoint = try? log.beginCheckpoint() else { return }
+            guard let checkpoint = try? log.beginCheckpoint(bytes: table.count * 100) else { return }
             let appender = checkpoint.makeAppender()
             sweep = Sweep(checkpoint: checkpoint, appender: appender, startedAt: now, rest: table.keys.sorted())
             return

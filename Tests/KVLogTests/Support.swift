@@ -32,7 +32,7 @@ extension RecordLog.Configuration {
 extension RecordLog {
     /// A complete checkpoint of these rows.
     func checkpoint(_ rows: some Collection<Row>) throws {
-        let checkpoint = try beginCheckpoint()
+        let checkpoint = try beginCheckpoint(bytes: rows.count * 32)
         let appender = checkpoint.makeAppender()
         for row in rows { appender.append(row) }
         try checkpoint.finish()

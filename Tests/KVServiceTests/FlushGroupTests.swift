@@ -58,4 +58,12 @@ import Testing
         server.node.flushLog()
         #expect(server.exchange([]).map(\.header.requestID) == [3])
     }
+
+    @Test func writesDoNotWaitForEverForADiskThatFails() {
+        #expect(server.exchange(set(1)).isEmpty && server.exchange(set(2)).isEmpty)
+        disk.setFaults { $0.failures = 1 }
+        for _ in 0..<4 { server.node.flushLog() }
+        let headers = server.exchange([]).map(\.header)
+        #expect(headers.map(\.requestID) == [1, 2] && headers.allSatisfy { $0.code != 0 })
+    }
 }

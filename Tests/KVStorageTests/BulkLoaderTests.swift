@@ -1,3 +1,4 @@
+import Glibc
 import KVCore
 import Testing
 
@@ -35,6 +36,20 @@ import Testing
         loader.finish()
         for (one, other) in zip(loaded, merged) {
             #expect(one.contents() == other.contents() && one.digests.read() == other.digests.read())
+        }
+    }
+
+    /// In a process of its own, because the limit holds for all of it.
+    @Test func itTellsWhenTheSystemHasNoMemory() async {
+        await #expect(processExitsWith: .success) {
+            let pool = MemoryPool(hashSeed: 1)
+            var loader = BulkLoader(stores: [ShardStore(pool: pool, stripeCount: 1)], pool: pool, now: 0)
+            [UInt8](repeating: 1, count: 1000).withUnsafeBytes { bytes in
+                var limit = rlimit(rlim_cur: 1, rlim_max: 1)
+                setrlimit(Int32(RLIMIT_AS.rawValue), &limit)
+                loader.add(key: bytes, value: bytes, version: Version(time: 1, writer: 1), expiresAt: 0, kind: .live)
+            }
+            _exit(loader.isComplete ? 1 : 0)
         }
     }
 }

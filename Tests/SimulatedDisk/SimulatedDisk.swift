@@ -11,6 +11,8 @@ package final class SimulatedDisk: Disk {
         package var failures = 0.0
         /// How much room all files have together, in bytes.
         package var capacity = Int.max
+        /// The file that cannot be opened.
+        package var forbidden: String?
 
         package init() {}
     }
@@ -85,6 +87,7 @@ package final class SimulatedDisk: Disk {
     package func open(_ name: String, room: Int?) throws(DiskError) -> any DiskFile {
         let inode = try call("open \(name)", canFail: room != nil) { (state) throws(DiskError) in
             if state.names.files[name] == nil && room == nil { throw DiskError("open \(name)", "no such file") }
+            if state.faults.forbidden == name { throw DiskError("open \(name)", "permission denied") }
             let inode = state.names.files[name] ?? state.create(name)
             try state.makeRoom(room ?? 0, for: inode, name)
             return inode

@@ -26,7 +26,7 @@ struct StoredData {
             identity: LogIdentity(cluster: cluster.name, node: node),
             configuration: configuration
         )
-        found = FoundRecords(
+        found = try FoundRecords(
             recovery,
             pool: pool,
             shardCount: cluster.shardCount,

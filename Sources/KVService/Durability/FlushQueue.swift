@@ -39,11 +39,14 @@ final class FlushQueue: Sendable {
         if isFirst { wait(for: group) }
     }
 
-    private func wait(for group: FlushGroup) { log.whenDurable(appender, group.lastOrdinal) { _ in self.answer() } }
+    private func wait(for group: FlushGroup) {
+        log.whenDurable(appender, group.lastOrdinal) { self.answer(givesUp: !$0) }
+    }
 
-    private func answer() {
+    /// - Parameter givesUp: the disk fails, and no group waits for it any longer.
+    private func answer(givesUp: Bool) {
         let (done, next) = groups.withLock { groups in
-            let done = Array(groups.prefix { appender.durability(of: $0.lastOrdinal) != .pending })
+            let done = Array(groups.prefix { givesUp || appender.durability(of: $0.lastOrdinal) != .pending })
             groups.removeFirst(done.count)
             return (done, groups.first)
         }
@@ -51,7 +54,9 @@ final class FlushQueue: Sendable {
         var ready: [LateAnswer] = []
         for group in done {
             // If any of its records is lost, the first one counts as lost.
-            guard appender.durability(of: group.firstOrdinal) == .durable else {
+            guard appender.durability(of: group.lastOrdinal) == .durable,
+                appender.durability(of: group.firstOrdinal) == .durable
+            else {
                 fail(group)
                 continue
             }

@@ -19,7 +19,9 @@ package struct FoundRecords: Sendable {
     ///   - pool: the node's.
     ///   - bucketCount: as the node's.
     ///   - now: the steady clock.
-    package init(_ recovery: Recovery, pool: MemoryPool, shardCount: Int, bucketCount: Int? = nil, now: UInt64) {
+    package init(_ recovery: Recovery, pool: MemoryPool, shardCount: Int, bucketCount: Int? = nil, now: UInt64)
+        throws(LogError)
+    {
         let bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: shardCount)
         let stores = (1...shardCount).map { _ in
             ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
@@ -27,17 +29,20 @@ package struct FoundRecords: Sendable {
         var time: UInt64 = 0
         // Their first reader is alone with the records, or compares them before.
         var loader = BulkLoader(stores: stores, pool: pool, now: now)
-        while recovery.loadNext({ record in
-            time = max(time, record.version.time)
-            loader.add(
-                key: record.key,
-                value: record.value,
-                version: record.version,
-                expiresAt: record.deadline,
-                kind: record.kind
-            )
-        }) {}
+        while loader.isComplete,
+            recovery.loadNext({ record in
+                time = max(time, record.version.time)
+                loader.add(
+                    key: record.key,
+                    value: record.value,
+                    version: record.version,
+                    expiresAt: record.deadline,
+                    kind: record.kind
+                )
+            })
+        {}
         loader.finish()
+        guard loader.isComplete else { throw .noMemory }
         self.time = time
         let notes = recovery.notes
         for (store, time) in zip(stores, NodeNote.numbers(notes[NodeNote.droppedTimes] ?? [])) {

@@ -50,12 +50,26 @@ extension Node {
         guard isWanted || isWorthIt || log.needsCheckpoint else { return nil }
         let number = log.checkpointBegins(now: surroundings.now)
         do throws(DiskError) {
-            let files = try log.records.beginCheckpoint()
+            let files = try log.records.beginCheckpoint(bytes: checkpointBytes(log))
             return CheckpointRun(number: number, files: files, appender: files.makeAppender())
         } catch {
             log.checkpointEnded(number, isComplete: false)
             return nil
         }
+    }
+
+    /// About what the records take on the disk. The keys of tombstones are not counted anywhere, so they are guessed.
+    private func checkpointBytes(_ log: NodeLog) -> Int {
+        var bytes = 0
+        for shard in 1...shardCount {
+            withStores {
+                for case let store? in [log.found(shard), table[shard].store?.takeUnretainedValue()] {
+                    let counts = store.statistics
+                    bytes += counts.liveBytes + 24 * counts.liveCount + 48 * counts.tombstoneCount
+                }
+            }
+        }
+        return bytes
     }
 
     /// - Returns: whether all shards are written.

@@ -30,6 +30,8 @@ final class NodeLog: Sendable {
         var waiting: [Waiting] = []
         var barriers: [Barrier] = []
         var flushCount = 0
+        /// The flushes that have failed in a row.
+        var failureCount = 0
         /// A write has asked for the next flush.
         var isFlushWanted = false
         /// What the disk held, by shard, until the shard's view says what becomes of it.
@@ -64,6 +66,8 @@ final class NodeLog: Sendable {
     /// How far the wall clock is ahead of the steady one, in milliseconds. The disk has deadlines by the wall clock,
     /// because the next process has another steady clock.
     private let wallAhead = Atomic<Int64>(0)
+    /// Writes wait for so many flushes that fail.
+    private static let maxFailures = 4
     private static let wallToleranceMilliseconds: UInt64 = 1000
 
     /// - Parameter now: the steady clock.
@@ -80,7 +84,7 @@ final class NodeLog: Sendable {
     /// - Parameter wakeUp: called when something waits for the disk.
     func onWaiting(_ wakeUp: (@Sendable () -> Void)?) { state.withLock { $0.wakeUp = wakeUp } }
 
-    /// Calls back after the flush that covers a record, or when it is certain that there will be none.
+    /// Calls back after the flush that covers a record, or when none is to be expected.
     func whenDurable(
         _ appender: LogAppender,
         _ ordinal: UInt64,
@@ -123,12 +127,14 @@ final class NodeLog: Sendable {
         let isFlushed = records.flush(now: now)
         if records.state == .healthy { completeAt.store(now, ordering: .relaxed) }
         let (answers, barriers) = state.withLock { state in
+            state.failureCount = isFlushed ? 0 : state.failureCount + 1
+            let isGivenUp = state.failureCount >= Self.maxFailures
             var answers: [(Waiting, Bool)] = []
             state.waiting.removeAll { waiting in
                 switch waiting.appender.durability(of: waiting.ordinal) {
-                case .pending: return false
+                case .pending where !isGivenUp: return false
                 case .durable: answers.append((waiting, waiting.ordinal > 0))
-                case .lost: answers.append((waiting, false))
+                case .lost, .pending: answers.append((waiting, false))
                 }
                 return true
             }

@@ -27,7 +27,7 @@ struct DataDirectory: Sendable {
         do throws(LogError) {
             let disk = try disk(path)
             let recovery = try Recovery(disk: disk, identity: LogIdentity(cluster: cluster, node: node))
-            let found = FoundRecords(recovery, pool: pool, shardCount: shardCount, now: SteadyClock().milliseconds)
+            let found = try FoundRecords(recovery, pool: pool, shardCount: shardCount, now: SteadyClock().milliseconds)
             let report = recovery.report
             let count = report.files.reduce(0) { $0 + $1.records }
             logger.info("read \(count) records from \(path)")
@@ -66,6 +66,7 @@ struct DataDirectory: Sendable {
                             next = .now() + .milliseconds(Self.flushMilliseconds)
                             node.flushLog()
                         }
+                        node.flushLog()
                     }
                 } onCancel: {
                     alarm.stop()
@@ -75,8 +76,10 @@ struct DataDirectory: Sendable {
                 while !Task.isCancelled {
                     try? await Task.sleep(for: .milliseconds(Self.flushMilliseconds))
                     try? await threads.runIfActive {
-                        while log.tidy() {}
-                        while node.advanceCheckpoint() {}
+                        // A checkpoint that the end cuts short is deleted after the next start.
+                        while !alarm.isStopped && log.tidy() {}
+                        while !alarm.isStopped && node.advanceCheckpoint() {}
+                        while !alarm.isStopped && log.tidy() {}
                     }
                 }
             }
@@ -85,9 +88,12 @@ struct DataDirectory: Sendable {
         try? await threads.shutdownGracefully()
     }
 
-    /// Nothing is missing on the disk afterwards.
+    /// Writes the rest, and says so if something is missing on the disk.
     func close(_ logger: Logger) {
-        do { try log.close() } catch { logger.error("the last records are not on the disk: \(error)") }
+        do {
+            try log.close()
+            if let reason = log.state.reason { logger.error("the disk may lack records: \(reason)") }
+        } catch { logger.error("the last records are not on the disk: \(error)") }
     }
 }
 
@@ -95,14 +101,16 @@ struct DataDirectory: Sendable {
 private final class FlushAlarm: Sendable {
     private let semaphore = DispatchSemaphore(value: 0)
     private let isRinging = Atomic(false)
-    private let isStopped = Atomic(false)
+    private let stopped = Atomic(false)
+
+    var isStopped: Bool { stopped.load(ordering: .sequentiallyConsistent) }
 
     func ring() {
         if !isRinging.exchange(true, ordering: .sequentiallyConsistent) { semaphore.signal() }
     }
 
     func stop() {
-        isStopped.store(true, ordering: .sequentiallyConsistent)
+        stopped.store(true, ordering: .sequentiallyConsistent)
         semaphore.signal()
     }
 
@@ -110,6 +118,6 @@ private final class FlushAlarm: Sendable {
     func wait(until deadline: DispatchTime) -> Bool {
         _ = semaphore.wait(timeout: deadline)
         isRinging.store(false, ordering: .sequentiallyConsistent)
-        return !isStopped.load(ordering: .sequentiallyConsistent)
+        return !isStopped
     }
 }
