@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 package import KVCore
 
@@ -31,7 +32,9 @@ package struct BulkLoader: ~Copyable {
     /// To copy a larger record costs more than its cache misses.
     private static let maxRecordBytes = 512
     /// The cache misses of so many records overlap.
-    private static let prefetchCount = 16
+    private static let prefetchCount = 32
+    /// How far ahead a bin is loaded while it is emptied.
+    private static let aheadBytes = 4096
 
     /// - Parameters:
     ///   - stores: of all shards, in order.
@@ -71,6 +74,7 @@ package struct BulkLoader: ~Copyable {
         if let source = key.baseAddress { memcpy(text, source, key.count) }
         if let source = value.baseAddress { memcpy(text + key.count, source, value.count) }
         usedBytes[bin] += header.bytes
+        for line in 1...2 { linux_prefetch(start + header.bytes + 64 * line) }
     }
 
     /// Merges the records that still wait.
@@ -81,7 +85,9 @@ package struct BulkLoader: ~Copyable {
         var next = bins + bin * Self.binBytes
         let end = next + exchange(&usedBytes[bin], with: 0)
         while next < end {
-            Self.visitSome(next..<end) { header, _ in
+            Self.visitSome(next..<end) { header, text in
+                linux_prefetch(text + Self.aheadBytes)
+                linux_prefetch(text + Self.aheadBytes + 64)
                 header.stripe.prefetchSlot(header.hash)
                 header.stripe.prefetchSegment(header.hash)
                 header.stripe.prefetchDigest(header.fingerprint, deadline: header.entry.deadline)

@@ -91,9 +91,11 @@ public struct Stripe {
         }
     }
 
-    /// Starts loading the counters that the insertion of a new key changes.
+    /// Starts loading what a new key needs beside its first slot: the counters, and the next slots.
     func prefetchSegment(_ hash: UInt64) {
-        if let segment = Segment(reference(hash)) { linux_prefetch(segment.header) }
+        guard let segment = Segment(reference(hash)) else { return }
+        linux_prefetch(segment.header)
+        linux_prefetch(segment.slots + segment.reference.home(hash) + 8)
     }
 
     /// Starts loading the digest that a write changes, unless it changes a record's deadline: then there are two.
