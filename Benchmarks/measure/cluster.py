@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import re
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -140,3 +142,14 @@ def one_node(shards: int = 8, **options: Any) -> Iterator[Server]:
     """A server of ours with all shards, on cores of its own."""
     with Cluster(1, all_on("n1", shards=shards), **{"threads": 1, **options}) as cluster:
         yield cluster.nodes["n1"]
+
+
+def metric(address: str, pattern: str) -> float:
+    """A sample of a node's /metrics. The pattern is for its name behind `shardkv_`, with its labels."""
+    with closing(HTTPConnection(address)) as connection:
+        connection.request("GET", "/metrics")
+        text = connection.getresponse().read().decode()
+    sample = re.search(rf"^shardkv_{pattern} (\S+)", text, re.IGNORECASE | re.MULTILINE)
+    if not sample:
+        raise MeasureError(f"/metrics has no shardkv_{pattern}")
+    return float(sample[1])

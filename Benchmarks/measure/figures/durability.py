@@ -18,7 +18,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from cluster import Cluster, all_on, one_node
+from cluster import Cluster, all_on, metric, one_node
+from processes import free_port
 from programs import MeasureError
 from report import Report
 from samples import in_turns, middle, ratios, spread
@@ -140,7 +141,8 @@ def checkpoint(report: Report, options: Namespace) -> None:
     """Keys are overwritten until a checkpoint begins. The server may use all cores, as the checkpoint has a thread."""
     with ExitStack() as stack:
         data = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shardkv-measure.")), "data")
-        server = stack.enter_context(one_node(threads=0, data_dir=data))
+        admin = f"127.0.0.1:{free_port()}"
+        server = stack.enter_context(one_node(threads=0, data_dir=data, admin_listen=admin))
 
         def is_under_way() -> bool:
             """The manifest names the files of a checkpoint when it is complete."""
@@ -160,7 +162,12 @@ def checkpoint(report: Report, options: Namespace) -> None:
             during.append(run())
         written = int(re.findall(r"\bwrite_bytes: (\d+)", Path(f"/proc/{server.process.id}/io").read_text())[0])
         after = [run() for _ in during]
-    report.text("10,000 Gets and Sets a second, in runs of 0.5 s. The longest latency bounds the pause (target 1 ms).")
+        usual, slow = (metric(admin, f'checkpoint_slices_total{{speed="{each}"}}') for each in ("usual", "slow"))
+        longest = metric(admin, "checkpoint_longest_slice_seconds")
+    report.text("A checkpoint locks one stripe at a time, for one slice. A slice's time includes any wait for a core.")
+    cells = {"above 1 ms": f"{slow:,.0f}", "longest": f"{longest * 1000:.2f} ms, target 1"}
+    report.row({"slices of a checkpoint": f"{usual + slow:,.0f}", **cells})
+    report.text("10,000 Gets and Sets a second, in runs of 0.5 s.")
     for name, runs in (("during a checkpoint", during), ("after it", after)):
         cells = {f"{each}, ms": spread([run[f"{each}_us"] / 1000 for run in runs]) for each in ("p99", "max")}
         report.row({f"{options.keys:,} keys": name, "runs": len(runs), **cells})

@@ -7,18 +7,16 @@ Runs take turns. Figures are the median of all rounds, and the least and the gre
 from __future__ import annotations
 
 import os
-import re
 import signal
 import socket
 import tempfile
 import time
 from argparse import Namespace
 from collections.abc import Callable, Generator, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import partial
-from http.client import HTTPConnection
 
-from cluster import Cluster, all_on
+from cluster import Cluster, all_on, metric
 from processes import Process, cores_for, eventually, flags, free_port
 from programs import VERSIONS, MeasureError, call, debian_program
 from report import Report
@@ -165,13 +163,7 @@ def conditional(report: Report, options: Namespace) -> None:
 
 
 def requests_at(address: str, method: str) -> int:
-    with closing(HTTPConnection(address)) as connection:
-        connection.request("GET", "/metrics")
-        metrics = connection.getresponse().read().decode()
-    count = re.search(rf'shardkv_requests_total{{method="[\w.]*\b{method}"}} (\d+)', metrics, re.IGNORECASE)
-    if not count:
-        raise MeasureError(f"/metrics does not count {method}")
-    return int(count[1])
+    return int(metric(address, rf'requests_total{{method="[\w.]*\b{method}"}}'))
 
 
 def reads(report: Report, options: Namespace) -> None:

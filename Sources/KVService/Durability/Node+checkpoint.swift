@@ -15,9 +15,25 @@ struct CheckpointRun {
     var store: ShardStore?
 }
 
+/// How long the slices of all checkpoints took. A slice locks one stripe at a time, and requests for it wait meanwhile.
+package struct CheckpointSlices: Sendable {
+    package private(set) var count = 0
+    /// Those of more than a millisecond.
+    package private(set) var slowCount = 0
+    package private(set) var longestNanoseconds: UInt64 = 0
+
+    mutating func note(nanoseconds: UInt64) {
+        count += 1
+        if nanoseconds > 1_000_000 { slowCount += 1 }
+        longestNanoseconds = max(longestNanoseconds, nanoseconds)
+    }
+}
+
 extension Node {
+    package var checkpointSlices: CheckpointSlices { log?.slices.withLock { $0 } ?? CheckpointSlices() }
+
     private static let sliceBytes = 64 << 10
-    private static let sliceBudget = 200_000
+    private static let sliceBudget = 50_000
 
     /// One step of a checkpoint, which is begun if it is worth it; the calling thread waits for the disk.
     /// - Parameter isWanted: it is worth it, whatever the log has.
@@ -80,6 +96,8 @@ extension Node {
             if run.cursor == .start { run.store = store }
             // What has come into another store since is in the log behind the checkpoint's beginning.
             guard let store, store === run.store else { return nil }
+            let start = surroundings.nanoseconds
+            defer { log.slices.withLock { $0.note(nanoseconds: surroundings.nanoseconds - start) } }
             return store.scan(from: run.cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
                 run.appender.append(
                     key: $0.key,

@@ -56,6 +56,7 @@ final class NodeLog: Sendable {
     /// For threads without a handler, which take turns (`Node.withStores`).
     let appender: LogAppender
     let checkpoint = Mutex<CheckpointRun?>(nil)
+    let slices = Mutex(CheckpointSlices())
     /// The operator has been told that the disk lacks records.
     let isReported = Atomic(false)
     private let state: Mutex<State>

@@ -110,5 +110,18 @@ extension NodeReading {
             "Time since the last flush to the disk that succeeded.",
             Double(log.backlog.milliseconds) / 1000
         )
+        let slices = log.slices
+        text.add(
+            "shardkv_checkpoint_slices_total",
+            "Slices of checkpoints, during which some keys are locked; slow = longer than 1 ms.",
+            .counter,
+            by: "speed",
+            [("usual", Double(slices.count - slices.slowCount)), ("slow", Double(slices.slowCount))]
+        )
+        text.add(
+            "shardkv_checkpoint_longest_slice_seconds",
+            "The longest slice of a checkpoint since the start.",
+            Double(slices.longestNanoseconds) / 1e9
+        )
     }
 }

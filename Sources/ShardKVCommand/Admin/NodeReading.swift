@@ -20,6 +20,7 @@ struct NodeReading: Sendable {
     struct Log: Sendable {
         var state: LogState
         var backlog: RecordLog.Backlog
+        var slices: CheckpointSlices
     }
 
     private static let listedMax = 10

@@ -253,7 +253,9 @@ final class NodeServer: Service {
             shedRequests: Overload.count.load(ordering: .relaxed),
             connectionCount: server.connectionCount,
             residentBytes: ProcessMemory.residentBytes,
-            log: data.map { .init(state: $0.log.state, backlog: $0.log.backlog(now: now)) }
+            log: data.map {
+                .init(state: $0.log.state, backlog: $0.log.backlog(now: now), slices: node.checkpointSlices)
+            }
         )
     }
 
