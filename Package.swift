@@ -138,6 +138,7 @@ let package = Package(
 
         // Tests
         .target(name: "ConformanceVectors", path: "Tests/ConformanceVectors", swiftSettings: settings),
+        .target(name: "ChildProcess", path: "Tests/ChildProcess", swiftSettings: settings),
         // What is done to a cluster and seen of it, and a checker of that: no product, for tests only.
         .target(
             name: "KVHistory",
@@ -155,7 +156,7 @@ let package = Package(
         .executableTarget(
             name: "Fuzz",
             dependencies: [
-                "Fuzzing", "KVRegistry", "KVSecurity", "KVSharding", "KVWire",
+                "ChildProcess", "Fuzzing", "KVRegistry", "KVSecurity", "KVSharding", "KVWire",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             path: "Tests/Fuzz",
@@ -183,7 +184,12 @@ let package = Package(
             swiftSettings: settings
         ),
         // Certificates for tests, by the script that users have.
-        .target(name: "TestCertificates", path: "Tests/TestCertificates", swiftSettings: settings),
+        .target(
+            name: "TestCertificates",
+            dependencies: ["ChildProcess"],
+            path: "Tests/TestCertificates",
+            swiftSettings: settings
+        ),
         .testTarget(
             name: "KVSecurityTests",
             dependencies: ["KVSecurity", "TestCertificates"],
@@ -203,7 +209,11 @@ let package = Package(
             path: "Tests/RegistryWorker",
             swiftSettings: settings
         ),
-        .testTarget(name: "KVRegistryTests", dependencies: ["KVCore", "KVRegistry"], swiftSettings: settings),
+        .testTarget(
+            name: "KVRegistryTests",
+            dependencies: ["ChildProcess", "KVCore", "KVRegistry"],
+            swiftSettings: settings
+        ),
         // A disk in memory that loses, tears and refuses writes.
         .target(
             name: "SimulatedDisk",
@@ -250,7 +260,7 @@ let package = Package(
         .executableTarget(
             name: "Chaos",
             dependencies: [
-                "KVHistory", "KVRegistry", "KVSharding", "KVWire", "ShardKV",
+                "ChildProcess", "KVHistory", "KVRegistry", "KVSharding", "KVWire", "ShardKV",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
@@ -306,7 +316,8 @@ let package = Package(
         .testTarget(
             name: "IntegrationTests",
             dependencies: [
-                "KVCore", "KVSharding", "KVTransport", "KVWire", "ShardKV", "ShardKVCommand", "TestCertificates",
+                "ChildProcess", "KVCore", "KVSharding", "KVTransport", "KVWire", "ShardKV", "ShardKVCommand",
+                "TestCertificates",
             ],
             swiftSettings: settings
         ),

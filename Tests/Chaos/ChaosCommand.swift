@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import ChildProcess
 internal import Dispatch
 internal import Foundation
 internal import KVHistory

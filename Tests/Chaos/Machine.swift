@@ -1,3 +1,4 @@
+internal import ChildProcess
 internal import Foundation
 internal import KVHistory
 internal import KVSharding

@@ -1,3 +1,4 @@
+internal import ChildProcess
 internal import Foundation
 internal import Fuzzing
 internal import KVRegistry
@@ -18,7 +19,7 @@ final class FuzzCluster: Sendable {
     private let ports: [Int]
     /// What makes a connection one of another server.
     private let identity: ClusterIdentity
-    private let servers: Mutex<[Process]>
+    private let servers: [Child]
 
     init(binary: String, seed: UInt64) async throws {
         self.seed = seed
@@ -43,21 +44,10 @@ final class FuzzCluster: Sendable {
         identity = ClusterIdentity(name: "fuzz \(seed)", shardCount: Self.shardCount, secret: "\(seed)")
         let registry = try openRegistry(registryPath)
         _ = try await registry.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
-        servers = Mutex([])
-        for node in Self.nodes {
+        servers = try Self.nodes.map { [directory] node in
+            let options = ["--node", node, "--max-memory", "512MiB", "--registry", registryPath]
             let log = directory.appendingPathComponent("\(node).log")
-            try Data().write(to: log)
-            let server = Process()
-            server.executableURL = URL(fileURLWithPath: binary)
-            server.arguments = [
-                "server", "--shardmap", mapFile.path, "--node", node, "--max-memory", "512MiB",
-                "--registry", registryPath,
-            ]
-            server.standardInput = FileHandle.nullDevice
-            server.standardOutput = FileHandle.nullDevice
-            server.standardError = try FileHandle(forWritingTo: log)
-            try server.run()
-            servers.withLock { $0.append(server) }
+            return try Child([binary, "server", "--shardmap", mapFile.path] + options, log: log)
         }
         try fill()
     }
@@ -107,7 +97,7 @@ final class FuzzCluster: Sendable {
         while Date() < end && tally.faults.isEmpty {
             fuzzer.knowledge.now = UInt64(Date().timeIntervalSince1970 * 1000)
             guard let connection = try? FuzzConnection(fuzzer.pick(ports)) else {
-                tally.faults = servers.withLock { $0.allSatisfy(\.isRunning) } ? [] : ["a server ended"]
+                tally.faults = servers.allSatisfy(\.isRunning) ? [] : ["a server ended"]
                 continue
             }
             if asServer && !connection.introduce(as: fuzzer.pick(Self.nodes), of: identity) {
@@ -148,30 +138,24 @@ final class FuzzCluster: Sendable {
     }
 
     private var residentBytes: Int {
-        servers.withLock { servers in
-            servers.reduce(0) { sum, server in
-                let path = "/proc/\(server.processIdentifier)/statm"
-                let pages = (try? String(contentsOfFile: path, encoding: .utf8))?.split(separator: " ").dropFirst()
-                    .first
-                return sum + (pages.flatMap { Int($0) } ?? 0) * 4096
-            }
+        servers.reduce(0) { sum, server in
+            let path = "/proc/\(server.identifier)/statm"
+            let pages = (try? String(contentsOfFile: path, encoding: .utf8))?.split(separator: " ").dropFirst().first
+            return sum + (pages.flatMap { Int($0) } ?? 0) * 4096
         }
     }
 
     /// What has become of the servers and of the honest client's values.
     func inspect() -> FuzzTally {
         var tally = FuzzTally()
-        if servers.withLock({ !$0.allSatisfy(\.isRunning) }) { tally.faults.append("a server ended") }
+        if !servers.allSatisfy(\.isRunning) { tally.faults.append("a server ended") }
         let lost = missing(storing: false)
         if lost > 0 { tally.faults.append("\(lost) of \(Self.honestCount) values are gone") }
         return tally
     }
 
     func end() {
-        servers.withLock { servers in
-            for server in servers { kill(server.processIdentifier, SIGKILL) }
-            for server in servers { server.waitUntilExit() }
-        }
+        for server in servers { server.end() }
         try? FileManager.default.removeItem(at: directory)
     }
 }

@@ -72,7 +72,7 @@ extension ProcessTests {
                     return try await RunningProcess(words, executable: promtool).finish().text.contains("=>")
                 }
             }
-            #expect(prometheus.process.isRunning)
+            #expect(prometheus.isRunning)
         }
 
         @Test func aRefusedMapMakesItUnready() async throws {

@@ -1,5 +1,5 @@
+import ChildProcess
 import Foundation
-import Synchronization
 import Testing
 
 /// The programs that the process tests run.
@@ -49,9 +49,8 @@ struct Finished {
 
 /// A process of the test's own. Its output goes to files, so that a full pipe never stops it.
 final class RunningProcess {
-    let process = Process()
+    private let child: Child
     private let directory: URL
-    private static let starting = Mutex(())
 
     init(
         _ arguments: [String],
@@ -64,48 +63,34 @@ final class RunningProcess {
     {
         directory = FileManager.default.temporaryDirectory.appendingPathComponent("shardkv-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-        for name in ["out", "err"] { try Data().write(to: URL(fileURLWithPath: path(name))) }
-        process.executableURL = URL(fileURLWithPath: executable)
-        process.arguments = arguments
-        process.environment = ProcessInfo.processInfo.environment.merging(environment) { $1 }
-        if let currentDirectory { process.currentDirectoryURL = currentDirectory }
-        process.standardOutput = FileHandle(forWritingAtPath: path("out"))
-        process.standardError = FileHandle(forWritingAtPath: path("err"))
-        try Data(input ?? []).write(to: URL(fileURLWithPath: path("in")))
-        process.standardInput = FileHandle(forReadingAtPath: path("in"))
-        // Foundation's `run` has crashed where several threads were in it.
-        try Self.starting.withLock { _ in try process.run() }
+        try Data(input ?? []).write(to: directory.appending(path: "in"))
+        child = try Child(
+            [executable] + arguments,
+            environment: environment,
+            directory: currentDirectory,
+            input: directory.appending(path: "in"),
+            log: directory.appending(path: "out"),
+            errors: directory.appending(path: "err")
+        )
     }
 
     deinit {
-        if process.isRunning {
-            kill(process.processIdentifier, SIGCONT)
-            kill(process.processIdentifier, SIGKILL)
-            process.waitUntilExit()
-        }
+        child.end()
         try? FileManager.default.removeItem(at: directory)
     }
 
-    var identifier: pid_t { process.processIdentifier }
+    var identifier: pid_t { child.identifier }
+    var isRunning: Bool { child.isRunning }
     var output: [UInt8] { (FileManager.default.contents(atPath: path("out")) ?? Data()).map { $0 } }
     var errors: String { String(decoding: FileManager.default.contents(atPath: path("err")) ?? Data(), as: UTF8.self) }
 
-    func signal(_ number: Int32) { kill(identifier, number) }
+    func signal(_ number: Int32) { child.signal(number) }
 
     /// Waits for the end; a process that takes longer than any healthy one is killed and shows as exit code 137.
-    func finish(within seconds: Double = 120) async throws -> Finished {
-        var looks = 0
-        while process.isRunning {
-            looks += 1
-            if looks > Int(seconds * 200) {
-                kill(identifier, SIGKILL)
-                process.waitUntilExit()
-                return Finished(exitCode: 137, output: output, errors: errors + "\n(killed: did not end by itself)")
-            }
-            try await Task.sleep(for: .milliseconds(5))
-        }
-        let code = process.terminationReason == .exit ? process.terminationStatus : 128 + process.terminationStatus
-        return Finished(exitCode: code, output: output, errors: errors)
+    func finish(within seconds: Int = 120) async throws -> Finished {
+        let remark = await child.wait(seconds: seconds) ? "" : "\n(killed: did not end by itself)"
+        try Task.checkCancellation()
+        return Finished(exitCode: child.exitCode!, output: output, errors: errors + remark)
     }
 
     private func path(_ name: String) -> String { directory.appendingPathComponent(name).path }

@@ -42,7 +42,7 @@ extension ProcessTests {
             let connection = try RawConnection(port)
             connection.send(Array("GET / HTTP/1.1\r\n\r\n".utf8))
             #expect(!connection.receiveAll().isEmpty)
-            #expect(cluster.server("n1").process.isRunning)
+            #expect(cluster.server("n1").isRunning)
             #expect(try await cluster.get("k").text == "v")
         }
 

@@ -1,5 +1,16 @@
+import Foundation
 import Testing
 
 /// The tests of real processes, one after the other: they share two cores, and each is to see its own cluster only.
 @Suite(.serialized)
 enum ProcessTests {}
+
+extension ProcessTests {
+    /// Thousands of commands run in one process of tests.
+    @Test func aCommandLeavesNoFileOpen() async throws {
+        let openCount = { try FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd").count }
+        let before = try openCount()
+        for _ in 0..<100 { #expect(try await RunningProcess([], executable: "false").finish().exitCode == 1) }
+        #expect(try openCount() < before + 100)
+    }
+}

@@ -1,3 +1,4 @@
+import ChildProcess
 import Foundation
 import Synchronization
 import Testing
@@ -8,7 +9,7 @@ private final class Screen: Sendable {
 
 /// A `shardkv` command that a person runs at a terminal.
 final class Terminal {
-    private let process = Process()
+    private let child: Child
     private let keyboard: FileHandle
     private let theirs: FileHandle
     private let screen = Screen()
@@ -20,21 +21,19 @@ final class Terminal {
         keyboard = FileHandle(fileDescriptor: ours, closeOnDealloc: true)
         self.theirs = FileHandle(fileDescriptor: theirs, closeOnDealloc: true)
         modes = Self.modes(self.theirs)
+        let device = URL(filePath: String(cString: ttyname(theirs)))
         // With a session of its own, whose terminal this is: so Ctrl-C reaches it.
-        process.executableURL = URL(fileURLWithPath: "/usr/bin/setsid")
-        process.arguments = ["--ctty", "--wait", Binary.path] + arguments
-        process.environment = ProcessInfo.processInfo.environment.merging(environment) { $1 }
-        (process.standardInput, process.standardOutput, process.standardError) = (self.theirs, self.theirs, self.theirs)
+        let command = ["setsid", "--ctty", "--wait", Binary.path] + arguments
+        child = try Child(command, environment: environment, input: device, log: device)
         keyboard.readabilityHandler = { [screen] keyboard in
             let bytes = Array(keyboard.availableData)
             screen.bytes.withLock { $0 += bytes }
         }
-        try process.run()
     }
 
     deinit {
         keyboard.readabilityHandler = nil
-        if process.isRunning { process.terminate() }
+        child.end()
     }
 
     /// What was shown so far.
@@ -54,8 +53,8 @@ final class Terminal {
     /// Waits for the command's end.
     /// - Returns: Its exit code, and whether the terminal is as it was before.
     func end() async throws -> (exitCode: Int32, isRestored: Bool) {
-        try await eventually("the command ends") { !self.process.isRunning }
-        return (process.terminationStatus, Self.modes(theirs) == modes)
+        try await eventually("the command ends") { !self.child.isRunning }
+        return (child.exitCode!, Self.modes(theirs) == modes)
     }
 
     private static func modes(_ terminal: FileHandle) -> [UInt8] {

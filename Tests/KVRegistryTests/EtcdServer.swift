@@ -1,3 +1,4 @@
+import ChildProcess
 import Foundation
 import Testing
 
@@ -52,7 +53,7 @@ final class EtcdServer: @unchecked Sendable {
     }
 
     func stop() {
-        program?.end(SIGTERM)
+        program?.process.end(by: SIGTERM)
         program = nil
     }
 

@@ -1,3 +1,4 @@
+import ChildProcess
 import Foundation
 import KVRegistry
 import Testing
@@ -15,7 +16,7 @@ import Testing
         let (one, two) = (try start(folder.path, "n1", process: 1), try start(folder.path, "n2", process: 2))
         try await eventually("both work") { !one.text.isEmpty && !two.text.isEmpty }
         #expect(await registry.ended([1, 2, 3]) == [])
-        one.end(SIGKILL)
+        one.process.end()
         #expect(await registry.ended([1, 2, 3]) == [1])
         // The next process of that name takes its place, and it is known that the first one has ended.
         try await registry.begin(process: 3, node: "n1")
@@ -29,7 +30,7 @@ import Testing
         let error = await #expect(throws: RegistryError.self) { try await registry.begin(process: 2, node: "n1") }
         #expect(error?.reason == .nodeIsRunning)
         #expect(
-            error?.message.hasPrefix("node n1 is running already, as process \(one.process.processIdentifier);") == true
+            error?.message.hasPrefix("node n1 is running already, as process \(one.process.identifier);") == true
         )
     }
 
@@ -37,10 +38,10 @@ import Testing
         let workers = try (1...3).map { try start(folder.path, "n\($0)", process: $0) }
         try await eventually("all work") { workers.allSatisfy { !$0.text.isEmpty } }
         for _ in 0..<50 {
-            kill(workers[0].process.processIdentifier, SIGSTOP)
+            workers[0].process.signal(SIGSTOP)
             let lines = workers[1].text.count
             try await eventually("the others go on") { workers[1].text.count > lines }
-            kill(workers[0].process.processIdentifier, SIGCONT)
+            workers[0].process.signal(SIGCONT)
             try await Task.sleep(for: .milliseconds(.random(in: 0...3)))
         }
     }
@@ -51,12 +52,12 @@ import Testing
         for process in 5..<40 {
             try await Task.sleep(for: .milliseconds(.random(in: 0...60)))
             let index = process % 4
-            workers[index].end(SIGKILL)
+            workers[index].process.end()
             output += workers[index].text
             workers[index] = try start(folder.path, "n\(index + 1)", process: process)
         }
         for worker in workers {
-            worker.end(SIGKILL)
+            worker.process.end()
             output += worker.text
         }
         // A process that is killed may have written and not said so.
@@ -68,7 +69,7 @@ import Testing
         let workers = try (1...4).map { try start("etcd://\(server.address)/test", "n\($0)", process: $0, steps: 100) }
         var output = ""
         for worker in workers {
-            try await worker.wait()
+            await worker.process.wait(seconds: 600)
             output += worker.text
         }
         // An answer that took too long is lost.

@@ -1,38 +1,20 @@
+import ChildProcess
 import Foundation
 import Testing
 
 /// A program that ends with the test.
-final class RunningProgram: @unchecked Sendable {
-    let process = Process()
-    private let output = NSTemporaryDirectory() + "shardkv-output-\(UUID().uuidString)"
+final class RunningProgram: Sendable {
+    let process: Child
+    private let log = FileManager.default.temporaryDirectory.appending(path: "shardkv-output-\(UUID().uuidString)")
 
-    init(_ path: String, _ arguments: [String]) throws {
-        try Data().write(to: URL(fileURLWithPath: output))
-        process.executableURL = URL(fileURLWithPath: path)
-        process.arguments = arguments
-        process.standardOutput = FileHandle(forWritingAtPath: output)
-        process.standardError = process.standardOutput
-        try process.run()
-    }
+    init(_ path: String, _ arguments: [String]) throws { process = try Child([path] + arguments, log: log) }
 
     deinit {
-        end(SIGKILL)
-        try? FileManager.default.removeItem(atPath: output)
+        process.end()
+        try? FileManager.default.removeItem(at: log)
     }
 
-    var text: String { String(decoding: FileManager.default.contents(atPath: output) ?? Data(), as: UTF8.self) }
-
-    /// Also one that is stopped.
-    func end(_ signal: Int32 = SIGKILL) {
-        guard process.isRunning else { return }
-        kill(process.processIdentifier, signal)
-        kill(process.processIdentifier, SIGCONT)
-        process.waitUntilExit()
-    }
-
-    func wait() async throws {
-        while process.isRunning { try await Task.sleep(for: .milliseconds(10)) }
-    }
+    var text: String { process.output }
 
     /// The program that counts up keys, built beside the tests.
     static let worker: String = {

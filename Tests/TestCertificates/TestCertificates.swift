@@ -1,3 +1,4 @@
+internal import ChildProcess
 package import Foundation
 
 /// An authority of the test's own, and certificates of it, made by `scripts/make-certificates.sh`.
@@ -15,12 +16,10 @@ package final class TestCertificates: Sendable {
     /// Makes certificates in place of those that are there.
     package func make(_ names: [String], days: Int = 30) throws {
         let script = URL(fileURLWithPath: #filePath).appendingPathComponent("../../../scripts/make-certificates.sh")
-        let process = Process()
-        process.executableURL = script.standardizedFileURL
-        process.arguments = ["--days", "\(days)", directory.path] + names
-        try process.run()
-        process.waitUntilExit()
-        guard process.terminationStatus == 0 else { throw CocoaError(.executableLoad) }
+        let command = [script.standardizedFileURL.path, "--days", "\(days)", directory.path] + names
+        let child = try Child(command, log: URL(filePath: "/dev/null"))
+        child.join()
+        guard child.hasSucceeded else { throw CocoaError(.executableLoad) }
     }
 
     package var authority: String { directory.appendingPathComponent("ca.pem").path }

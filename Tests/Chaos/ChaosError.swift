@@ -1,0 +1,5 @@
+struct ChaosError: Error, CustomStringConvertible {
+    let description: String
+
+    init(_ description: String) { self.description = description }
+}
