@@ -1929,13 +1929,13 @@ static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[13] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "durable",
+    "durability",
     13,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
+    PROTOBUF_C_TYPE_ENUM,
     0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, durable),
-    NULL,
+    offsetof(Kv__SetRequest, durability),
+    &kv__durability__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1954,7 +1954,7 @@ static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[13] =
   },
 };
 static const unsigned kv__set_request__field_indices_by_name[] = {
-  11,   /* field[11] = durable */
+  11,   /* field[11] = durability */
   6,   /* field[6] = expires_at_ms */
   7,   /* field[7] = if_absent */
   8,   /* field[8] = if_version_time */
@@ -2154,13 +2154,13 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[8] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "durable",
+    "durability",
     13,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
+    PROTOBUF_C_TYPE_ENUM,
     0,   /* quantifier_offset */
-    offsetof(Kv__DeleteRequest, durable),
-    NULL,
+    offsetof(Kv__DeleteRequest, durability),
+    &kv__durability__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2179,7 +2179,7 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[8] =
   },
 };
 static const unsigned kv__delete_request__field_indices_by_name[] = {
-  6,   /* field[6] = durable */
+  6,   /* field[6] = durability */
   4,   /* field[4] = if_version_time */
   5,   /* field[5] = if_version_writer */
   7,   /* field[7] = in_doubt_ms */
@@ -4931,6 +4931,38 @@ const ProtobufCEnumDescriptor kv__record_kind__descriptor =
   kv__record_kind__enum_values_by_name,
   1,
   kv__record_kind__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue kv__durability__enum_values_by_number[4] =
+{
+  { "OF_SERVER", "KV__DURABILITY__OF_SERVER", 0 },
+  { "DURABLE", "KV__DURABILITY__DURABLE", 1 },
+  { "LOGGED", "KV__DURABILITY__LOGGED", 2 },
+  { "MEMORY", "KV__DURABILITY__MEMORY", 3 },
+};
+static const ProtobufCIntRange kv__durability__value_ranges[] = {
+{0, 0},{0, 4}
+};
+static const ProtobufCEnumValueIndex kv__durability__enum_values_by_name[4] =
+{
+  { "DURABLE", 1 },
+  { "LOGGED", 2 },
+  { "MEMORY", 3 },
+  { "OF_SERVER", 0 },
+};
+const ProtobufCEnumDescriptor kv__durability__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "kv.Durability",
+  "Durability",
+  "Kv__Durability",
+  "kv",
+  4,
+  kv__durability__enum_values_by_number,
+  4,
+  kv__durability__enum_values_by_name,
+  1,
+  kv__durability__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
 static const ProtobufCEnumValue kv__shard_state__enum_values_by_number[5] =

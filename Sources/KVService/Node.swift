@@ -85,7 +85,7 @@ package final class Node: Sendable {
     ///   - process: random, greater than 0; the one under which the node is registered.
     ///   - log: where its records go too.
     ///   - found: what the log held at the start, in stores of `pool`.
-    ///   - isAlwaysDurable: every write waits for the disks of all replicas.
+    ///   - isDurableByDefault: every write waits for the disks of all replicas.
     ///   - bucketCount: of each store's digests, the same on all nodes; nil = what suits the number of shards.
     ///   - report: told what an operator may want to know; called by any thread that works for the node.
     package init(
@@ -102,7 +102,7 @@ package final class Node: Sendable {
         bucketCount: Int? = nil,
         log: RecordLog? = nil,
         found: FoundRecords? = nil,
-        isAlwaysDurable: Bool = false,
+        isDurableByDefault: Bool = false,
         surroundings: any Surroundings,
         report: @escaping @Sendable (ReplicationEvent) -> Void = { _ in }
     ) {
@@ -118,7 +118,7 @@ package final class Node: Sendable {
         self.copyOptions = copyOptions
         self.ablations = ablations
         self.surroundings = surroundings
-        self.log = log.map { NodeLog($0, found, isAlwaysDurable: isAlwaysDurable, now: surroundings.now) }
+        self.log = log.map { NodeLog($0, found, isDurableByDefault: isDurableByDefault, now: surroundings.now) }
         self.report = report
         secret = ClusterSecret(cluster.secret)
         challenge = ClusterSecret.randomBytes(16)

@@ -67,6 +67,16 @@ struct FieldReader {
         return byte == 1
     }
 
+    /// A field below 16 of type `Durability`.
+    @inline(__always)
+    mutating func durability(_ field: UInt8) -> DurabilityLevel {
+        guard isNext(field, WireType.varint), end - next > 1,
+            let level = DurabilityLevel(rawValue: (next + 1).load(as: UInt8.self))
+        else { return .ofServer }
+        next += 2
+        return level
+    }
+
     @inline(__always)
     private func isNext(_ field: UInt8, _ type: UInt8) -> Bool {
         next < end && next.load(as: UInt8.self) == field << 3 | type

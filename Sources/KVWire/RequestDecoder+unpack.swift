@@ -39,7 +39,7 @@ extension RequestDecoder {
                     )
                 ),
                 withVersion: message.pointee.with_version != 0,
-                isDurable: message.pointee.durable != 0,
+                durability: DurabilityLevel(message.pointee.durability),
                 inDoubtMilliseconds: message.pointee.in_doubt_ms
             )
         )
@@ -65,7 +65,7 @@ extension RequestDecoder {
                     )
                 ),
                 withVersion: false,
-                isDurable: message.pointee.durable != 0,
+                durability: DurabilityLevel(message.pointee.durability),
                 inDoubtMilliseconds: message.pointee.in_doubt_ms
             )
         )

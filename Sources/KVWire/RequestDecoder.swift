@@ -58,7 +58,7 @@ package final class RequestDecoder {
                         version: Version(time: fields.fixed64(10), writer: fields.fixed64(11))
                     ),
                     withVersion: fields.bool(12),
-                    isDurable: fields.bool(13)
+                    durability: fields.durability(13)
                 )
             )
             if fields.isAtEnd { return true }
@@ -82,7 +82,7 @@ package final class RequestDecoder {
                         version: Version(time: fields.fixed64(10), writer: fields.fixed64(11))
                     ),
                     withVersion: false,
-                    isDurable: fields.bool(13)
+                    durability: fields.durability(13)
                 )
             )
             if fields.isAtEnd { return true }

@@ -66,8 +66,7 @@ package struct SetRequest: RequestMessage {
     package var expiresAt: UInt64
     package var condition: WriteCondition
     package var withVersion: Bool
-    /// Answered only when it is on the disks of all replicas.
-    package var isDurable = false
+    package var durability = DurabilityLevel.ofServer
     /// How long ago the call began, if an earlier attempt may have been executed; else 0.
     package var inDoubtMilliseconds: UInt32 = 0
 
@@ -105,7 +104,7 @@ package struct SetRequest: RequestMessage {
         message.if_version_time = condition.version.time
         message.if_version_writer = condition.version.writer
         message.with_version = withVersion ? 1 : 0
-        message.durable = isDurable ? 1 : 0
+        message.durability = durability.encoded
         message.in_doubt_ms = inDoubtMilliseconds
         return key.withUnsafeBytes { key in
             value.withUnsafeBytes { value in
@@ -131,7 +130,7 @@ package struct SetRequest: RequestMessage {
             condition: view.condition,
             withVersion: view.withVersion
         )
-        isDurable = view.isDurable
+        durability = view.durability
         inDoubtMilliseconds = view.inDoubtMilliseconds
     }
 }
@@ -144,7 +143,7 @@ package struct DeleteRequest: RequestMessage {
     package var view: UInt64
     package var version: Version
     package var condition: WriteCondition
-    package var isDurable = false
+    package var durability = DurabilityLevel.ofServer
     /// How long ago the call began, if an earlier attempt may have been executed; else 0.
     package var inDoubtMilliseconds: UInt32 = 0
 
@@ -165,7 +164,7 @@ package struct DeleteRequest: RequestMessage {
         message.version_writer = version.writer
         message.if_version_time = condition.version.time
         message.if_version_writer = condition.version.writer
-        message.durable = isDurable ? 1 : 0
+        message.durability = durability.encoded
         message.in_doubt_ms = inDoubtMilliseconds
         return key.withUnsafeBytes { key in
             message.key = ProtobufCBinaryData(viewing: key)
@@ -184,7 +183,7 @@ package struct DeleteRequest: RequestMessage {
             version: view.version,
             condition: view.condition
         )
-        isDurable = view.isDurable
+        durability = view.durability
         inDoubtMilliseconds = view.inDoubtMilliseconds
     }
 }

@@ -20,8 +20,7 @@ package struct MutationView {
     package var expiresAt: UInt64
     package var condition: WriteCondition
     package var withVersion: Bool
-    /// Answered only when it is on the disks of all replicas.
-    package var isDurable: Bool
+    package var durability: DurabilityLevel
     /// How long ago the call began, if an earlier attempt may have been executed; else 0.
     package var inDoubtMilliseconds: UInt32 = 0
 }

@@ -50,12 +50,22 @@ public struct WriteOptions: Hashable, Sendable {
         case version(Entry.Version)
     }
 
+    /// The least that a write needs of the disks. At each level it returns when all replicas have it.
+    public enum Durability: String, CaseIterable, Sendable {
+        /// It needs no disk, and waits for none.
+        case memory
+        /// It is on the disks within a second. It fails with FAILED_PRECONDITION if a replica has no data directory.
+        case logged
+        /// It returns when it is on the disks. It fails if a replica has no disk, or one that fails.
+        case durable
+    }
+
     /// How long the value lives, in whole milliseconds (a part of one counts as one), above zero; nil = for ever.
     public var ttl: Duration?
     /// What has to be in place.
     public var condition: Condition
-    /// Return only when the write is on the disks of all replicas; else it is in their memories.
-    public var isDurable: Bool
+    /// What it needs of the disks; nil = as the store is configured.
+    public var durability: Durability?
     /// Of the whole call; nil = as the store is configured.
     public var timeout: Duration?
     /// The end of `ttl`, where it is known more exactly: milliseconds since 1970; 0 = it is not.
@@ -65,12 +75,12 @@ public struct WriteOptions: Hashable, Sendable {
     public init(
         ttl: Duration? = nil,
         if condition: Condition = .none,
-        isDurable: Bool = false,
+        durability: Durability? = nil,
         timeout: Duration? = nil
     ) {
         self.ttl = ttl
         self.condition = condition
-        self.isDurable = isDurable
+        self.durability = durability
         self.timeout = timeout
     }
 }

@@ -26,7 +26,7 @@ public struct ReplicaClient: KeyValueStore {
         _ value: [UInt8],
         options: WriteOptions
     ) async throws(ShardKVError) -> Entry.Version? {
-        var request = try SetRequest(key, value, options)
+        var request = try SetRequest(key, value, options, client.configuration)
         request.withVersion = true
         let response = try await client.send(request, to: node, timeout: options.timeout)
         return response.isConditionFailed ? nil : Entry.Version(response.version)
@@ -35,7 +35,8 @@ public struct ReplicaClient: KeyValueStore {
     /// See `KeyValueStore`.
     @discardableResult
     public func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
-        let response = try await client.send(DeleteRequest(key, options), to: node, timeout: options.timeout)
+        let request = DeleteRequest(key, options, client.configuration)
+        let response = try await client.send(request, to: node, timeout: options.timeout)
         return !response.isConditionFailed
     }
 }

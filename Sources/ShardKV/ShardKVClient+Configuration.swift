@@ -34,6 +34,8 @@ extension ShardKVClient {
         public var timeout = Self.defaultTimeout
         /// How long a call waits for one node before it looks for another one.
         public var attemptTimeout: Duration = .milliseconds(250)
+        /// What a write needs of the disks, unless it says otherwise; nil = as the servers are configured.
+        public var durability: WriteOptions.Durability?
         /// How reads are spread over the replicas.
         public var balancing: Balancing = .leastCost
         /// Whether a read asks a second replica while the first takes unusually long, unless the call says otherwise.

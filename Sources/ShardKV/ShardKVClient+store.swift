@@ -21,7 +21,7 @@ extension ShardKVClient: KeyValueStore {
         _ value: [UInt8],
         options: WriteOptions
     ) async throws(ShardKVError) -> Entry.Version? {
-        switch try await write(SetRequest(key, value, options), options.timeout) {
+        switch try await write(SetRequest(key, value, options, configuration), options.timeout) {
         case .written(let version): Entry.Version(version)
         case .conditionFailed: nil
         }
@@ -30,7 +30,7 @@ extension ShardKVClient: KeyValueStore {
     /// See `KeyValueStore`.
     @discardableResult
     public func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
-        if case .written = try await write(DeleteRequest(key, options), options.timeout) { return true }
+        if case .written = try await write(DeleteRequest(key, options, configuration), options.timeout) { return true }
         return false
     }
 
@@ -89,7 +89,9 @@ extension Entry {
 
 extension SetRequest {
     /// - Throws: INVALID_ARGUMENT for a time to live that is not above zero: on the wire, 0 stands for "never expires".
-    init(_ key: [UInt8], _ value: [UInt8], _ options: WriteOptions) throws(ShardKVError) {
+    init(_ key: [UInt8], _ value: [UInt8], _ options: WriteOptions, _ configuration: ShardKVClient.Configuration)
+        throws(ShardKVError)
+    {
         if let ttl = options.ttl, ttl <= .zero {
             throw ShardKVError(.invalidArgument, "the TTL must be above 0, not \(ttl); without one a value stays")
         }
@@ -100,14 +102,25 @@ extension SetRequest {
             expiresAt: options.expiresAt,
             condition: WriteCondition(options.condition)
         )
-        isDurable = options.isDurable
+        durability = DurabilityLevel(options.durability ?? configuration.durability)
     }
 }
 
 extension DeleteRequest {
-    init(_ key: [UInt8], _ options: WriteOptions) {
+    init(_ key: [UInt8], _ options: WriteOptions, _ configuration: ShardKVClient.Configuration) {
         self.init(key: key, condition: WriteCondition(options.condition))
-        isDurable = options.isDurable
+        durability = DurabilityLevel(options.durability ?? configuration.durability)
+    }
+}
+
+extension DurabilityLevel {
+    init(_ level: WriteOptions.Durability?) {
+        switch level {
+        case nil: self = .ofServer
+        case .memory: self = .memory
+        case .logged: self = .logged
+        case .durable: self = .durable
+        }
     }
 }
 

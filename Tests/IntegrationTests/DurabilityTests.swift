@@ -99,11 +99,11 @@ extension ProcessTests {
                 for index in 0..<6 {
                     let key = Array("\(node)-\(index)".utf8)
                     do {
-                        _ = try await replica.set(key, key, options: WriteOptions(isDurable: true))
+                        _ = try await replica.set(key, key, options: WriteOptions(durability: .durable))
                     } catch {
                         // A node that has no replica of the shard names those that have.
                         #expect(error.code == .notFound, "\(error)")
-                        _ = try await client.set(key, key, options: WriteOptions(isDurable: true))
+                        _ = try await client.set(key, key, options: WriteOptions(durability: .durable))
                     }
                 }
             }
@@ -133,21 +133,21 @@ extension ProcessTests {
             }
             let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
             let key = Array("durable".utf8)
-            _ = try await client.set(key, key, options: WriteOptions(isDurable: true))
+            _ = try await client.set(key, key, options: WriteOptions(durability: .durable))
 
             // Small files, such as the one with the server's own words, still grow.
             try await limit("4096")
             #expect(try await cluster.shell(["set a 1", "get a"]) == ["OK", "1"])
             try await eventually("the status tells of the disk") { try await problems() }
             await #expect(throws: ShardKVError.self) {
-                _ = try await client.set(key, [1], options: WriteOptions(isDurable: true))
+                _ = try await client.set(key, [1], options: WriteOptions(durability: .durable))
             }
             #expect(try await cluster.shell(["set b 2", "get b", "delete durable"]) == ["OK", "2", "OK"])
             #expect(cluster.server("n1").errors.contains("goes on in memory"), "\(cluster.logs)")
 
             try await limit("unlimited")
             try await eventually("the disk has everything again") { try await !problems() }
-            _ = try await client.set([2], [2], options: WriteOptions(isDurable: true))
+            _ = try await client.set([2], [2], options: WriteOptions(durability: .durable))
             await client.close()
             try await cluster.stopAll(SIGKILL)
             try cluster.start("n1")
@@ -155,32 +155,39 @@ extension ProcessTests {
             #expect(try await cluster.shell(["get a", "get b", "get durable"]) == ["1", "2", "(nil)"])
         }
 
-        @Test func withoutADiskNoWriteIsDurable() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+        @Test(arguments: [[1, 2], [2, 1]]) func aReplicaWithoutADiskTakesOnlyTheLevelMemory(owners: [Int]) async throws {
+            let cluster = try Cluster(nodes: 2, shards: [owners], starts: false)
+            try cluster.start("n1", options: ["--data-dir", cluster.dataPath("n1")])
+            try cluster.start("n2")
             try await cluster.waitReady()
-            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
-            let key = Array("key".utf8)
-            await #expect(throws: ShardKVError.self) {
-                _ = try await client.set(key, key, options: WriteOptions(isDurable: true))
+            for command in [["set", "k", "2"], ["delete", "k"], ["incr", "k"], ["set", "k", "2", "--node=n2"]] {
+                let run = { try await RunningProcess(command + ["--shardmap", cluster.mapPath, $0]).finish() }
+                #expect(try await cluster.set("k", "1").exitCode == 0)
+                for level in ["logged", "durable"] {
+                    let refused = try await run("--durability=\(level)")
+                    #expect(refused.errors.contains("there is none on n2: start all servers with --data-dir"))
+                }
+                #expect(try await cluster.get("k").text == "1")
+                #expect(try await run("--durability=memory").exitCode == 0)
             }
-            _ = try await client.set(key, key)
-            await client.close()
         }
 
-        @Test func aRemovedDirectoryTakesNoDurableWrite() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], keepsData: true)
+        @Test(arguments: ["logged", "durable"]) func aRemovedDirectoryTakesNoDurableWrite(level: String) async throws {
+            let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--durability", level], keepsData: true)
             try await cluster.waitReady()
             try await eventually("it is removed") {
                 (try? FileManager.default.removeItem(atPath: cluster.dataPath("n1"))) != nil
             }
-            #expect(try await cluster.set("k", "v", "--durable").exitCode != 0)
-            #expect(try await cluster.set("k", "v").exitCode == 0)
+            #expect(try await cluster.set("k", "v", "--durability=durable").exitCode != 0)
+            #expect(try await cluster.set("k", "v", "--durability=logged").exitCode == 0)
+            #expect(try await cluster.set("k", "v", "--durability=memory").exitCode == 0)
+            #expect((try await cluster.set("k", "v").exitCode == 0) == (level == "logged"))
         }
 
         @Test func oneCommandRecoversAllShardsThatWaitForANode() async throws {
             let cluster = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]], keepsData: true)
             try await cluster.waitReady()
-            #expect(try await cluster.set("k", "v", "--durable").exitCode == 0)
+            #expect(try await cluster.set("k", "v", "--durability=durable").exitCode == 0)
             cluster.server("n2").signal(SIGTERM)
             _ = try await cluster.server("n2").finish()
             cluster.server("n1").signal(SIGKILL)

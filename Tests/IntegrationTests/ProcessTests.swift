@@ -7,7 +7,7 @@ enum ProcessTests {}
 
 extension ProcessTests {
     /// Thousands of commands run in one process of tests.
-    @Test func aCommandLeavesNoFileOpen() async throws {
+    @Test static func aCommandLeavesNoFileOpen() async throws {
         let openCount = { try FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd").count }
         let before = try openCount()
         for _ in 0..<100 { #expect(try await RunningProcess([], executable: "false").finish().exitCode == 1) }

@@ -40,7 +40,7 @@ final class Server {
             pool: MemoryPool(limitBytes: memoryLimitBytes, hashSeed: 7),
             serverVersion: "test",
             log: durableLog,
-            isAlwaysDurable: durableLog != nil,
+            isDurableByDefault: durableLog != nil,
             surroundings: world
         )
         handler = node.makeHandler(answers: world)

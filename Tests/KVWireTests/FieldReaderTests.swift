@@ -55,8 +55,8 @@ final class FieldReaderTests {
             return Content(
                 key: Array(view.key),
                 value: Array(view.value),
-                numbers: numbers,
-                flags: [view.kind == .live, view.condition.isAbsent, view.withVersion, view.isDurable]
+                numbers: numbers + [UInt64(view.durability.rawValue)],
+                flags: [view.kind == .live, view.condition.isAbsent, view.withVersion]
             )
         }
     }
@@ -108,7 +108,7 @@ final class FieldReaderTests {
                 condition: condition(),
                 withVersion: .random(using: &random)
             )
-            request.isDurable = .random(using: &random)
+            request.durability = DurabilityLevel.allCases.randomElement(using: &random)!
             return request.encoded()
         default:
             var request = DeleteRequest(
@@ -117,7 +117,7 @@ final class FieldReaderTests {
                 version: Version(time: number(), writer: number()),
                 condition: WriteCondition(version: condition().version)
             )
-            request.isDurable = .random(using: &random)
+            request.durability = DurabilityLevel.allCases.randomElement(using: &random)!
             return request.encoded()
         }
     }

@@ -67,7 +67,7 @@ struct MessageTests {
                         condition: WriteCondition(isAbsent: ttl < 0, version: version),
                         withVersion: ttl > 0
                     )
-                    message.isDurable = ttl == 0
+                    message.durability = ttl == 0 ? .durable : .memory
                     message.inDoubtMilliseconds = ttl == 0 ? .max : 0
                     let bytes = message.encoded()
                     #expect(bytes.count <= message.maxEncodedBytes)
@@ -80,7 +80,7 @@ struct MessageTests {
                     #expect(copy.expiresAt == .max)
                     #expect(copy.condition == message.condition)
                     #expect(copy.withVersion == message.withVersion)
-                    #expect(copy.isDurable == message.isDurable)
+                    #expect(copy.durability == message.durability)
                     #expect(copy.inDoubtMilliseconds == message.inDoubtMilliseconds)
                 }
             }
@@ -90,13 +90,13 @@ struct MessageTests {
     @Test(arguments: byteStrings) func delete(key: [UInt8]) throws {
         for version in Self.versions {
             var message = DeleteRequest(key: key, view: .max, version: version, condition: .init(version: version))
-            message.isDurable = version.isNone
+            message.durability = version.isNone ? .logged : .ofServer
             let copy = try DeleteRequest(decoding: message.encoded())
             #expect(copy.key == key)
             #expect(copy.view == .max)
             #expect(copy.version == version)
             #expect(copy.condition == message.condition)
-            #expect(copy.isDurable == message.isDurable)
+            #expect(copy.durability == message.durability)
             try roundTrip(MutationResponse(current: version, isConditionFailed: true, version: version))
         }
         #expect(MutationResponse().encoded().isEmpty)

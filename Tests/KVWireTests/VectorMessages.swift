@@ -88,7 +88,7 @@ enum VectorMessages {
             condition: fields.condition,
             withVersion: fields.flag("with_version")
         )
-        request.isDurable = fields.flag("durable")
+        request.durability = fields.durability
         request.inDoubtMilliseconds = fields.number("in_doubt_ms")
         return request
     }
@@ -100,7 +100,7 @@ enum VectorMessages {
             version: fields.version,
             condition: fields.condition
         )
-        request.isDurable = fields.flag("durable")
+        request.durability = fields.durability
         request.inDoubtMilliseconds = fields.number("in_doubt_ms")
         return request
     }
@@ -213,6 +213,10 @@ extension MessageFields {
             isAbsent: flag("if_absent"),
             version: Version(time: number("if_version_time"), writer: number("if_version_writer"))
         )
+    }
+
+    fileprivate var durability: DurabilityLevel {
+        ["DURABLE": .durable, "LOGGED": .logged, "MEMORY": .memory][text("durability")] ?? .ofServer
     }
 
     fileprivate var kind: RecordKind {

@@ -35,7 +35,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// Each machine has a disk.
     package var hasDisks = false
     /// Where there are disks, every write waits for them.
-    package var isAlwaysDurable = true
+    package var isDurableByDefault = true
     /// False = a disk gets records only when a write waits for it.
     package var flushesUnasked = true
     /// Nodes that make checkpoints now and then though nothing needs them; nil = all.
@@ -205,7 +205,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             startedAt: instant(),
             times: times,
             ablations: ablations,
-            isAlwaysDurable: isAlwaysDurable && hasDisks,
+            isDurableByDefault: isDurableByDefault && hasDisks,
             surroundings: surroundings,
             report: { [unowned self] event in
                 reports.append((name, event))

@@ -45,7 +45,7 @@ package final class SimulatedProcess {
         startedAt: UInt64,
         times: ReplicationTimes,
         ablations: Set<Ablation>,
-        isAlwaysDurable: Bool,
+        isDurableByDefault: Bool,
         surroundings: any Surroundings,
         report: @escaping @Sendable (ReplicationEvent) -> Void
     ) {
@@ -67,7 +67,7 @@ package final class SimulatedProcess {
             bucketCount: Self.bucketCount,
             log: data?.log,
             found: data?.found,
-            isAlwaysDurable: isAlwaysDurable,
+            isDurableByDefault: isDurableByDefault,
             surroundings: surroundings,
             report: report
         )

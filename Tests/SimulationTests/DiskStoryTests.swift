@@ -79,7 +79,7 @@ import Testing
         let (cluster, map) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
             $0.hasDisks = true
             $0.ablations = isRuleOff ? [.tombstones] : []
-            $0.isAlwaysDurable = false
+            $0.isDurableByDefault = false
         }
         #expect(cluster.set("key", "value", on: "n1") == "done")
         cluster.run(milliseconds: 1000)
@@ -254,14 +254,14 @@ import Testing
 
     /// R4: its writer may take the newer record for one that hid its own, and report success.
     @Test(arguments: [["n1"], ["n1", "n2"]]) func aRecordThatHidesADurableWriteIsDurable(owners: [String]) throws {
-        let (cluster, _) = try makeCluster([["n1"]], owners) { ($0.hasDisks, $0.isAlwaysDurable) = (true, false) }
+        let (cluster, _) = try makeCluster([["n1"]], owners) { ($0.hasDisks, $0.isDurableByDefault) = (true, false) }
         let map = try makeMap([owners])
         cluster.publish(map)
         cluster.run(milliseconds: 2000)
         cluster.flushesUnasked = false
         #expect(cluster.set("key", "newer", on: "n1") == "done")
         var request = SetRequest(key: Array("key".utf8), value: [1], version: Version(time: 1, writer: 2))
-        request.isDurable = true
+        request.durability = .durable
         #expect(cluster.write(request, on: "n1") == "superseded")
         for name in owners { cluster.crash(name) }
         cluster.flushesUnasked = true

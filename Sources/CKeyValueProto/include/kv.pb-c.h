@@ -66,6 +66,28 @@ typedef enum _Kv__RecordKind {
   KV__RECORD_KIND__EXPIRED = 2
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__RECORD_KIND)
 } Kv__RecordKind;
+/*
+ * The least that a write needs of the disks. A server may give it more.
+ */
+typedef enum _Kv__Durability {
+  /*
+   * The level of the server's --durability.
+   */
+  KV__DURABILITY__OF_SERVER = 0,
+  /*
+   * Answer only when the record is on the disks of all replicas.
+   */
+  KV__DURABILITY__DURABLE = 1,
+  /*
+   * All replicas must have a log. Wait for no disk.
+   */
+  KV__DURABILITY__LOGGED = 2,
+  /*
+   * Need no disk, and wait for none.
+   */
+  KV__DURABILITY__MEMORY = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__DURABILITY)
+} Kv__Durability;
 typedef enum _Kv__ShardState {
   KV__SHARD_STATE__ABSENT = 0,
   /*
@@ -178,10 +200,7 @@ struct  Kv__SetRequest
    * Return the version of the record.
    */
   protobuf_c_boolean with_version;
-  /*
-   * Answer only when the record is on the disks of all replicas.
-   */
-  protobuf_c_boolean durable;
+  Kv__Durability durability;
   /*
    * Where an earlier attempt may have been executed: how long ago the call began; 0 = there was none. It lets the
    * primary tell a write that was overwritten meanwhile from one that has not happened.
@@ -190,7 +209,7 @@ struct  Kv__SetRequest
 };
 #define KV__SET_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__set_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0, KV__DURABILITY__OF_SERVER, 0 }
 
 
 struct  Kv__SetResponse
@@ -223,7 +242,7 @@ struct  Kv__DeleteRequest
   uint64_t version_writer;
   uint64_t if_version_time;
   uint64_t if_version_writer;
-  protobuf_c_boolean durable;
+  Kv__Durability durability;
   /*
    * As in SetRequest.
    */
@@ -231,7 +250,7 @@ struct  Kv__DeleteRequest
 };
 #define KV__DELETE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__delete_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0 }
+    , {0,NULL}, 0, 0, 0, 0, 0, KV__DURABILITY__OF_SERVER, 0 }
 
 
 struct  Kv__DeleteResponse
@@ -1869,6 +1888,7 @@ void kv__peer__copy(ProtobufCService *service,
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    kv__record_kind__descriptor;
+extern const ProtobufCEnumDescriptor    kv__durability__descriptor;
 extern const ProtobufCEnumDescriptor    kv__shard_state__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_response__descriptor;

@@ -48,7 +48,7 @@ final class NodeLog: Sendable {
     }
 
     let records: RecordLog
-    let isAlwaysDurable: Bool
+    let isDurableByDefault: Bool
     /// Of what the disk held at the start, something was missing.
     let hasFoundLess: Bool
     /// The greatest `Version.time` of what the disk held at the start.
@@ -72,9 +72,9 @@ final class NodeLog: Sendable {
     private static let wallToleranceMilliseconds: UInt64 = 1000
 
     /// - Parameter now: the steady clock.
-    init(_ records: RecordLog, _ found: FoundRecords?, isAlwaysDurable: Bool, now: UInt64) {
+    init(_ records: RecordLog, _ found: FoundRecords?, isDurableByDefault: Bool, now: UInt64) {
         self.records = records
-        self.isAlwaysDurable = isAlwaysDurable
+        self.isDurableByDefault = isDurableByDefault
         hasFoundLess = found.map { $0.disk.state != .whole } ?? false
         foundTime = found?.time ?? 0
         appender = records.makeAppender()

@@ -54,7 +54,7 @@ extension Node {
                 version: write.request.version,
                 condition: write.request.condition
             )
-            request.isDurable = write.request.isDurable
+            request.durability = write.request.durability
             request.inDoubtMilliseconds = write.request.inDoubtMilliseconds
             surroundings.send(request, to: primary.node, timeoutMilliseconds: timeout) { self.carried(sent, $0) }
         } else {

@@ -22,7 +22,8 @@ extension ReplicationCoordinator {
             ),
             view: view.number,
             others: others,
-            withoutDisk: others.filter { !hasDisk($0) || peers[peerIndex[$0]!].isDiskBehind },
+            withoutDisk: others.filter { !hasDisk($0) },
+            withFailingDisk: others.filter { peers[peerIndex[$0]!].isDiskBehind },
             redirect: redirect
         )
         if published[shard - 1] == publication { return }

@@ -71,8 +71,9 @@ struct Publication: Sendable, Hashable {
     var view: UInt64 = 0
     /// The other replicas' nodes.
     var others: [String] = []
-    /// Replicas that have no disk, or one that fails.
+    /// Those of them that have no disk, and those whose disk fails.
     var withoutDisk: [String] = []
+    var withFailingDisk: [String] = []
     /// Where clients are sent.
     var redirect: View
 }

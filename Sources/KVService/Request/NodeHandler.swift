@@ -23,7 +23,7 @@ package final class NodeHandler: RequestHandler {
     /// This thread's way to the disk; nil = the node keeps its records in memory only.
     let appender: LogAppender?
     let flushQueue: FlushQueue?
-    let isAlwaysDurable: Bool
+    let isDurableByDefault: Bool
     /// `Ablation.versions`
     let ignoresVersions: Bool
     /// Records of the batch that go to other replicas when it is over.
@@ -58,7 +58,7 @@ package final class NodeHandler: RequestHandler {
         self.index = index
         self.answers = answers
         meter = node.makeMeter()
-        isAlwaysDurable = node.log?.isAlwaysDurable ?? false
+        isDurableByDefault = node.log?.isDurableByDefault ?? false
         ignoresVersions = node.ablations.contains(.versions)
         appender = node.log?.records.makeAppender()
         if let log = node.log, let appender {

@@ -1,5 +1,6 @@
 import KVCore
 import KVStorage
+import KVSharding
 import KVWire
 
 /// Why a request is not carried out: all are the sender's to mend or to take elsewhere. Small, since it is decided
@@ -19,7 +20,7 @@ enum Refusal {
     case memoryFull
     /// Another replica of the shard has no memory left.
     case replicaFull(shard: Int)
-    /// A durable write, where a replica has no disk, or one that fails.
+    /// A write needs disks, and a replica has none, or one that fails.
     case noDisk(shard: Int)
     /// A durable write, while the disk takes none.
     case diskFails
@@ -90,11 +91,12 @@ enum Refusal {
     }
 
     private static func noDisk(_ shard: Int, _ node: Node) -> String {
-        let others = node.publication(of: shard)?.withoutDisk ?? []
-        let names = (node.log == nil ? [node.name] : []) + others
-        return """
-            no write to shard \(shard) is durable now: \(names.joined(separator: ", ")) has no disk, or one that fails; \
-            start all servers with --data-dir, and see shardkv status
-            """
+        let others = node.publication(of: shard)
+        let missing = (node.log == nil ? [node.name] : []) + (others?.withoutDisk ?? [])
+        let need = "this write needs the disks of all replicas of shard \(shard)"
+        guard missing.isEmpty else {
+            return "\(need), and there is none on \(missing.listed): start all servers with --data-dir"
+        }
+        return "\(need), and one fails on \((others?.withFailingDisk ?? []).listed): see shardkv status"
     }
 }

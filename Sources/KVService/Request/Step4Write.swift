@@ -32,8 +32,8 @@ extension NodeHandler {
             target.pointee.stripe.unlock()
             return .replicaFull(shard: shard)
         }
-        let isDurable = mutation.pointee.isDurable || isAlwaysDurable
-        if isDurable, let refusal = refusalOfDurable(mutation.pointee.kind, shard) {
+        let isDurable = isDurable(mutation)
+        if isDurable || mutation.pointee.durability == .logged, let refusal = refusalByDisks(mutation, shard) {
             target.pointee.stripe.unlock()
             return refusal
         }
@@ -72,6 +72,12 @@ extension NodeHandler {
             answer(stored, mutation, request, now: now, output: output)
         }
         return nil
+    }
+
+    /// Whether its answer waits for the disks.
+    @inline(__always)
+    func isDurable(_ mutation: UnsafePointer<MutationView>) -> Bool {
+        mutation.pointee.durability == .ofServer ? isDurableByDefault : mutation.pointee.durability == .durable
     }
 
     /// Versions of the last year that is allowed are given out one by one, so that each key can be written again.
@@ -150,7 +156,7 @@ extension NodeHandler {
             version: version,
             expiresAt: expiresAt,
             isAlone: isAlone,
-            ordinal: mutation.pointee.isDurable || isAlwaysDurable ? ordinal : nil
+            ordinal: isDurable(mutation) ? ordinal : nil
         )
         answer(stored, mutation, request, now: now, output: output)
         return nil

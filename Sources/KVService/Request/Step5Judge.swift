@@ -45,8 +45,7 @@ extension NodeHandler {
         }
         if version > greatest { return .store(version) }
         guard let current else { return .superseded(greatest, pending: nil) }
-        let isDurable = mutation.pointee.isDurable || isAlwaysDurable
-        let pending = isDurable || !isAlone && current.isPending ? Record(current, now: now) : nil
+        let pending = isDurable(mutation) || !isAlone && current.isPending ? Record(current, now: now) : nil
         let cameLater = isNewer(current.version, thanCallOf: mutation, of: target.pointee.shard, now: now)
         return cameLater ? .overwritten(pending: pending) : .superseded(greatest, pending: pending)
     }
@@ -66,9 +65,9 @@ extension NodeHandler {
         now: UInt64
     ) -> Bool {
         let elapsed = UInt64(mutation.pointee.inDoubtMilliseconds)
-        guard elapsed > 0, mutation.pointee.condition.isNone, !version.isConditional,
-            !mutation.pointee.isDurable, !isAlwaysDurable
-        else { return false }
+        guard elapsed > 0, mutation.pointee.condition.isNone, !version.isConditional, !isDurable(mutation) else {
+            return false
+        }
         if node.ablations.contains(.reign) { return true }
         let reign = node.reign(of: shard)
         // The client's clock may run faster, and counts whole milliseconds.

@@ -130,7 +130,7 @@ extension NodeHandler {
 
     /// A durable write relies on a record in place: that goes to the log once more, whose next flush covers it then.
     private func again(_ mutation: UnsafePointer<MutationView>, _ record: Record) -> UInt64? {
-        guard mutation.pointee.isDurable || isAlwaysDurable, let appender else { return nil }
+        guard isDurable(mutation), let appender else { return nil }
         return record.key.withUnsafeBytes { key in
             record.value.withUnsafeBytes { value in
                 appender.append(
@@ -144,17 +144,18 @@ extension NodeHandler {
         }
     }
 
-    /// Why a write can't become durable now.
+    /// Why the disks can't give a write the level `logged` or `durable` now.
     @inline(never)
-    func refusalOfDurable(_ kind: RecordKind, _ shard: Int) -> Refusal? {
+    func refusalByDisks(_ mutation: UnsafePointer<MutationView>, _ shard: Int) -> Refusal? {
         let isAlone = node.table.readsUntil(shard) == ShardTable.alone
         // The disk was well a moment ago. If it fails now, the flush tells.
         if isAlone && progress.pointee.flushGroup?.method == .set { return nil }
-        guard let log = node.log else { return .noDisk(shard: shard) }
+        let others = isAlone ? nil : node.publication(of: shard)
+        guard let log = node.log, others?.withoutDisk.isEmpty ?? true else { return .noDisk(shard: shard) }
+        guard isDurable(mutation) else { return nil }
         let state = log.records.state
-        if !(kind == .live ? state.takesLiveRecords : state.takesTombstones) { return .diskFails }
-        if isAlone { return nil }
-        return node.publication(of: shard)?.withoutDisk.isEmpty == false ? .noDisk(shard: shard) : nil
+        if !(mutation.pointee.kind == .live ? state.takesLiveRecords : state.takesTombstones) { return .diskFails }
+        return others?.withFailingDisk.isEmpty ?? true ? nil : .noDisk(shard: shard)
     }
 
     private func bring(
@@ -170,6 +171,7 @@ extension NodeHandler {
         let deadline = deadline(of: request, now: now)
         let isDelete = mutation.pointee.kind == .deleted
         let (condition, withVersion) = (mutation.pointee.condition, mutation.pointee.withVersion)
+        let durability = ordinal == nil ? mutation.pointee.durability : .durable
         let spread = node.spread(record, of: shard, isDurable: ordinal != nil) { [node, appender] outcome in
             switch outcome {
             case .committed:
@@ -187,7 +189,7 @@ extension NodeHandler {
                 condition: condition,
                 withVersion: withVersion
             )
-            request.isDurable = ordinal != nil
+            request.durability = durability
             node.carry(
                 CarriedWrite(
                     shard: shard,
@@ -235,7 +237,7 @@ extension NodeHandler {
             condition: mutation.pointee.condition,
             withVersion: mutation.pointee.withVersion
         )
-        carried.isDurable = mutation.pointee.isDurable
+        carried.durability = mutation.pointee.durability
         var author: CarriedWrite.Author = mutation.pointee.view == View.Number.none ? .client : .clientWithView
         // With a version a retry does no harm.
         if carried.version.isNone {

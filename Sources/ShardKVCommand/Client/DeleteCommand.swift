@@ -19,7 +19,7 @@ struct DeleteCommand: AsyncParsableCommand {
     @Option(help: "Only if the value has this version, which get --show-version tells.")
     var ifVersion: Entry.Version?
 
-    @OptionGroup var durability: DurableFlag
+    @OptionGroup var durability: DurabilityOption
 
     @OptionGroup var level: WriteLevelOption
 
@@ -28,11 +28,11 @@ struct DeleteCommand: AsyncParsableCommand {
     func validate() throws { options.validate(levels: level.writeLevel != nil) }
 
     func run() async throws {
-        try await options.withClient { client throws(CommandFailure) in
+        try await options.withClient(durability.apply) { client throws(CommandFailure) in
             let isDone: Bool
             do throws(ShardKVError) {
                 let condition = ifVersion.map { WriteOptions.Condition.version($0) } ?? .none
-                let access = KeyValueAccess(client, options, isDurable: durability.durable)
+                let access = KeyValueAccess(client, options)
                 isDone = try await access.delete(RawArgument.bytes(of: key), if: condition)
             } catch { throw CommandFailure(error) }
             if !isDone { throw .conditionFailed }

@@ -33,6 +33,8 @@ struct IncrementCommand: AsyncParsableCommand {
     )
     var ttl: Duration?
 
+    @OptionGroup var durability: DurabilityOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -52,7 +54,7 @@ struct IncrementCommand: AsyncParsableCommand {
 
     func run() async throws {
         let amount = amount!
-        try await options.withClient { client throws(CommandFailure) in
+        try await options.withClient(durability.apply) { client throws(CommandFailure) in
             let sum: Int64
             do throws(ShardKVError) {
                 let access = KeyValueAccess(client, options)

@@ -5,13 +5,9 @@ struct KeyValueAccess: Sendable {
     private let client: ShardKVClient
     private let options: ClientOptions
     private let staleAllowed: Bool
-    private let isDurable: Bool
 
-    /// - Parameters:
-    ///   - staleAllowed: see `ReadOptions`. With --node it is meant: the command asks what this node has.
-    ///   - isDurable: see `WriteOptions`.
-    init(_ client: ShardKVClient, _ options: ClientOptions, staleAllowed: Bool = false, isDurable: Bool = false) {
-        self.isDurable = isDurable
+    /// - Parameter staleAllowed: see `ReadOptions`. With --node it is meant: the command asks what this node has.
+    init(_ client: ShardKVClient, _ options: ClientOptions, staleAllowed: Bool = false) {
         self.client = client
         self.options = options
         self.staleAllowed = staleAllowed || options.node != nil
@@ -44,7 +40,7 @@ struct KeyValueAccess: Sendable {
         if condition: WriteOptions.Condition = .none
     ) async throws(ShardKVError) -> Entry.Version? {
         let timeout = options.writeTimeout(valueBytes: value.count)
-        let write = WriteOptions(ttl: ttl, if: condition, isDurable: isDurable, timeout: timeout)
+        let write = WriteOptions(ttl: ttl, if: condition, timeout: timeout)
         return try await store.set(key, value, options: write)
     }
 
@@ -54,7 +50,7 @@ struct KeyValueAccess: Sendable {
         _ key: [UInt8],
         if condition: WriteOptions.Condition = .none
     ) async throws(ShardKVError) -> Bool {
-        let write = WriteOptions(if: condition, isDurable: isDurable, timeout: options.plainTimeout)
+        let write = WriteOptions(if: condition, timeout: options.plainTimeout)
         return try await store.delete(key, options: write)
     }
 

@@ -16,9 +16,22 @@ struct WriteLevelOption: ParsableArguments {
     @Option(help: .hidden) var writeLevel: Level?
 }
 
-struct DurableFlag: ParsableArguments {
-    @Flag(help: "End when the write is on the disks of all replicas, not only in their memories.")
-    var durable = false
+extension WriteOptions.Durability: ExpressibleByArgument {}
+
+struct DurabilityOption: ParsableArguments {
+    @Option(
+        name: .customLong("durability"),
+        help: ArgumentHelp(
+            """
+            What a write needs of the disks of all replicas: "memory" = nothing; "logged" = to be there within a \
+            second; "durable" = to be there before it returns. Without it, the servers' level.
+            """,
+            valueName: "level"
+        )
+    )
+    var level: WriteOptions.Durability?
+
+    func apply(to configuration: inout ShardKVClient.Configuration) { configuration.durability = level }
 }
 
 extension ClientOptions {

@@ -28,6 +28,8 @@ struct RestoreCommand: AsyncParsableCommand {
     @Flag(help: "Restore what is left of a damaged directory, or of a backup that was not finished.")
     var allowDamage = false
 
+    @OptionGroup var durability: DurabilityOption
+
     @OptionGroup var options: ClientOptions
 
     /// What is kept in memory at a time, by the size of the files.
@@ -36,7 +38,7 @@ struct RestoreCommand: AsyncParsableCommand {
 
     func run() async throws {
         let archive = try RecordArchive(directories)
-        let count = try await options.withClient { client throws(CommandFailure) in
+        let count = try await options.withClient(durability.apply) { client throws(CommandFailure) in
             var count = (set: 0, left: 0)
             let partCount = archive.bytes / Self.partBytes + 1
             for part in 0..<partCount {

@@ -7,8 +7,8 @@ struct SetCommand: AsyncParsableCommand {
         abstract: "Store a value under a key.",
         usage:
             """
-            shardkv set <key> <value> [<ttl-ms> | --ttl <ttl>] [--if-absent | --if-version <version>] [--durable] \
-            [--shardmap <file> | --nodes <nodes>] [--timeout <timeout>] [--node <node>]
+            shardkv set <key> <value> [<ttl-ms> | --ttl <ttl>] [--if-absent | --if-version <version>] \
+            [--durability <level>] [--shardmap <file> | --nodes <nodes>] [--timeout <timeout>] [--node <node>]
             """,
         discussion: """
             The value - reads standard input to its end, whatever bytes it holds. A number after the value is its TTL in \
@@ -48,7 +48,7 @@ struct SetCommand: AsyncParsableCommand {
     @Flag(help: "Print the new version, as a line on standard error: 'version …'.")
     var showVersion = false
 
-    @OptionGroup var durability: DurableFlag
+    @OptionGroup var durability: DurabilityOption
 
     @OptionGroup var level: WriteLevelOption
 
@@ -76,11 +76,11 @@ struct SetCommand: AsyncParsableCommand {
     func run() async throws {
         let value = value == "-" ? try StandardStream.readInput() : RawArgument.bytes(of: value)
         let ttl = ttl ?? ttlMilliseconds.first.flatMap(TimeToLive.init(milliseconds:))
-        try await options.withClient { client throws(CommandFailure) in
+        try await options.withClient(durability.apply) { client throws(CommandFailure) in
             let version: Entry.Version?
             do throws(ShardKVError) {
                 let condition = ifVersion.map { WriteOptions.Condition.version($0) } ?? (ifAbsent ? .absent : .none)
-                let access = KeyValueAccess(client, options, isDurable: durability.durable)
+                let access = KeyValueAccess(client, options)
                 let key = RawArgument.bytes(of: key)
                 version = try await access.set(key, value, ttl: ttl?.duration, if: condition)
             } catch { throw CommandFailure(error) }

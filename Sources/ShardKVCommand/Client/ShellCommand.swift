@@ -32,6 +32,8 @@ struct ShellCommand: AsyncParsableCommand {
 
     @OptionGroup var writeLevel: WriteLevelOption
 
+    @OptionGroup var durability: DurabilityOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -43,7 +45,7 @@ struct ShellCommand: AsyncParsableCommand {
         let editor = LineEditor()
         defer { editor?.close() }
         let input: any LineSource = editor ?? LineReader()
-        try await options.withClient { client throws(CommandFailure) in
+        try await options.withClient(durability.apply) { client throws(CommandFailure) in
             let access = KeyValueAccess(client, options)
             var failures = 0
             reading: while let line = try await input.next() {

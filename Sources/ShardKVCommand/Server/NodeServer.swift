@@ -36,7 +36,7 @@ final class NodeServer: Service {
         var drainTimeout: Duration
         var copyOptions: Node.CopyOptions
         var dataDirectory: String?
-        var isAlwaysDurable = false
+        var isDurableByDefault = false
         var ablations: Set<Ablation> = []
     }
 
@@ -160,7 +160,7 @@ final class NodeServer: Service {
             ablations: configuration.ablations,
             log: data?.log,
             found: data?.found,
-            isAlwaysDurable: configuration.isAlwaysDurable,
+            isDurableByDefault: configuration.isDurableByDefault,
             surroundings: surroundings,
             report: { logger.report($0) }
         )

@@ -4,6 +4,7 @@ public import KVService
 import KVServer
 public import Logging
 import ServiceLifecycle
+import ShardKV
 import UnixSignals
 
 struct ServerCommand: AsyncParsableCommand {
@@ -97,12 +98,15 @@ struct ServerCommand: AsyncParsableCommand {
     var dataDir: String?
 
     @Option(
-        help: """
-            When a write is answered, with --data-dir: "logged" = at once, and within a second it is on the disk; "durable" = when it is on \
-            the disks of all replicas.
+        help: ArgumentHelp(
             """
+            The level of writes that name none: "memory" = on no disk, the level without --data-dir; "logged" = on \
+            the disks within a second, the default with it; "durable" = on the disks before they are answered.
+            """,
+            valueName: "level"
+        )
     )
-    var durability = Durability.logged
+    var durability: WriteOptions.Durability?
 
     @Option(help: "Answer /healthz, /readyz and /metrics (Prometheus) over HTTP at this HOST:PORT.")
     var adminListen: ListenAddress?
@@ -132,7 +136,10 @@ struct ServerCommand: AsyncParsableCommand {
         if let maxConnectionMemory, maxMemory.bytes > 0, maxConnectionMemory.bytes >= maxMemory.bytes {
             throw ValidationError("--max-connection-memory must be below --max-memory, of which it is a part")
         }
-        if durability == .durable, dataDir == nil { throw ValidationError("--durability durable needs --data-dir DIR") }
+        if let durability, (durability == .memory) != (dataDir == nil) {
+            let remedy = durability == .memory ? "keeps nothing on disk: leave out --data-dir" : "needs --data-dir DIR"
+            throw ValidationError("--durability \(durability) \(remedy)")
+        }
         if drainTimeout < .zero { throw ValidationError("--drain-timeout must not be negative") }
     }
 
@@ -160,7 +167,7 @@ struct ServerCommand: AsyncParsableCommand {
                 drainTimeout: drainTimeout,
                 copyOptions: copyOptions,
                 dataDirectory: dataDir,
-                isAlwaysDurable: durability == .durable,
+                isDurableByDefault: durability == .durable,
                 ablations: Set(unsafeOff)
             ),
             logger: logger
@@ -175,10 +182,6 @@ struct ServerCommand: AsyncParsableCommand {
         )
         try await group.run()
     }
-}
-
-enum Durability: String, ExpressibleByArgument, CaseIterable {
-    case logged, durable
 }
 
 extension ServerCommand {

@@ -91,7 +91,7 @@ struct StressCommand: AsyncParsableCommand {
     @Flag(help: .hidden)
     var unlimitedRepetitions = false
 
-    @OptionGroup var durability: DurableFlag
+    @OptionGroup var durability: DurabilityOption
 
     @OptionGroup var readLevel: ReadLevelOption
 
@@ -135,13 +135,14 @@ struct StressCommand: AsyncParsableCommand {
         var options = options
         options.timeout = options.plainTimeout
         let configure = { (configuration: inout ShardKVClient.Configuration) in
+            durability.apply(to: &configuration)
             configuration.balancing = balancing
             configuration.hedging = hedge
             configuration.limitsRetries = !unlimitedRepetitions
         }
         try await options.withClient(configure) { client throws(CommandFailure) in
             let log = StressLog(isVerbose: StandardStream.error.isTerminal, write: StandardStream.note)
-            let access = KeyValueAccess(client, options, isDurable: durability.durable)
+            let access = KeyValueAccess(client, options)
             let run = StressRun(configuration, target: ClusterTarget(access), log: log, latencies: latencies)
             let signals = EarlyEnd { run.stop() }
             let summary = await run.run()

@@ -64,7 +64,7 @@ WRONG_TYPES: list[Call] = [
     *with_argument(MANY_KEYS, 0, "key", b"key", None, 5, [None], [5]),
     *with_argument(named("set_many"), 0, "key", None, [("a", "b")], {"a": None}, {5: "a"}, {"a": 5}),
     *with_option(CALLS, "timeout", "1", b"1", True, [1], datetime.timedelta(1), 1j),
-    *with_option(named("set", "delete"), "durable", None, "false", 1),
+    *with_option(named("set", "delete"), "durability", True, b"durable", 1),
     *with_option(WITH_TTL, "ttl", "1", b"1", True, [1], datetime.timedelta(1), 1j),
     *with_option(WITH_VERSION, "if_version", None),
     *with_option(WITH_VERSION, "if_version", 5, (1, 2), "0" * 32, True, Version("1", 2), Version(1.5, 2)),  # type: ignore[arg-type]
@@ -77,6 +77,7 @@ WRONG_VALUES: list[Call] = [
     *with_option(CALLS, "timeout", math.nan, decimal.Decimal("sNaN")),
     *with_option(WITH_TTL, "ttl", 0, 0.0, -1, -0.001, math.nan, -math.inf, decimal.Decimal("sNaN")),
     *with_option(WITH_VERSION, "if_version", Version(0, 0), Version(-1, 2), Version(1, 2**64)),
+    *with_option(named("set", "delete"), "durability", "", "DURABLE", "of_server"),
     *with_option(WITH_LEVEL, "consistency", "banana", "", "ONE", 5, 0, ["one"]),
 ]
 

@@ -174,13 +174,14 @@ async def test_conditions(cluster: FakeCluster) -> None:
         assert await client.get("key") is None
 
 
-async def test_durable_writes_say_so(cluster: FakeCluster) -> None:
-    async with cluster, cluster.client() as client:
-        await client.set("key", "a", durable=True)
-        await client.delete("key", durable=True)
+async def test_a_write_names_its_level_or_that_of_its_client(cluster: FakeCluster) -> None:
+    async with cluster, cluster.client() as client, cluster.client(options=patient(durability="logged")) as logging:
+        await client.set("key", "a", durability="durable")
         await client.set("key", "b")
-    writes = cluster.requests(Method.SET, Method.DELETE)
-    assert [request.message.durable for request in writes] == [True, True, False]
+        await logging.delete("key", durability="memory")
+        await logging.increment("key")
+    levels = [request.message.durability for request in cluster.requests(Method.SET, Method.DELETE)]
+    assert levels == [kv_pb2.DURABLE, kv_pb2.OF_SERVER, kv_pb2.MEMORY, kv_pb2.LOGGED]
 
 
 async def test_a_condition_that_fails_after_a_lost_answer_is_a_doubt(cluster: FakeCluster) -> None:

@@ -98,7 +98,7 @@ def write_frames():
     current_version = {"current_version_time": "7", "current_version_writer": "8"}
     yield request("set", method, {"key": b"apple".hex(), "value": b"red".hex(), "ttl_ms": "60000"})
     condition = {"if_version_time": "1", "if_version_writer": MAX_U64}
-    every = {"view": "2", **VERSION, **condition, "durable": True, "in_doubt_ms": 2**32 - 1}
+    every = {"view": "2", **VERSION, **condition, "durability": "MEMORY", "in_doubt_ms": 2**32 - 1}
     yield request(
         "set: every field",
         method,

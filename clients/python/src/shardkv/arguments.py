@@ -10,7 +10,7 @@ import operator
 import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
-from typing import Any, SupportsIndex
+from typing import Any, Literal, SupportsIndex, cast, get_args
 
 from .consistency import Consistency
 from .errors import InvalidArgumentError
@@ -18,6 +18,8 @@ from .versions import NO_VERSION, Version
 
 Key = str | bytes | bytearray | memoryview
 Value = str | bytes | bytearray | memoryview
+Durability = Literal["memory", "logged", "durable"]
+"""What a write needs of the disks of all replicas: nothing; to be there within a second; or before it returns."""
 LONGEST_SECONDS = (2**32 - 1) / 1000
 """49 days, the longest time that a request can name. Longer ones, `math.inf` too, are taken for this."""
 MAX_TTL_MS = 2**63 - 1
@@ -134,11 +136,13 @@ def integer(what: str, value: object) -> int:
     return result
 
 
-def flag(what: str, value: object) -> bool:
-    """True or False, and not what only counts as one, such as "false" or None."""
-    if not isinstance(value, bool):
-        raise TypeError(f"{what} must be a bool, not {type(value).__name__}")
-    return value
+def durability(value: Any) -> Durability | None:
+    """A level of durability; None = none is named."""
+    if not isinstance(value, str | None):
+        raise TypeError(f"durability must be a str, not {type(value).__name__}")
+    if value not in (None, *get_args(Durability)):
+        raise InvalidArgumentError(f"unknown durability {value!r}: it must be one of {', '.join(get_args(Durability))}")
+    return cast("Durability | None", value)
 
 
 def if_version(version: object) -> Version | None:

@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import Any, NoReturn, TypeVar
 
 from . import arguments, forks
-from .arguments import OMITTED, Key, Omitted, Value, ignore_level
+from .arguments import OMITTED, Durability, Key, Omitted, Value, ignore_level
 from .client import AsyncClient, Entry, Level
 from .errors import ClientClosedError
 from .loop_thread import LoopThread, refuse_at_the_end
@@ -100,7 +100,7 @@ class Client:
         *,
         ttl: float | None = None,
         if_version: Version | Omitted = OMITTED,
-        durable: bool = False,
+        durability: Durability | None = None,
         consistency: Level = None,
         timeout: float | None = None,
     ) -> Version | None:
@@ -110,7 +110,7 @@ class Client:
         version is in place, or none, and nothing has changed. `if_version=None` raises TypeError.
         """
         ignore_level(consistency)
-        work = self._client.set(key, value, ttl=ttl, if_version=if_version, durable=durable, timeout=timeout)
+        work = self._client.set(key, value, ttl=ttl, if_version=if_version, durability=durability, timeout=timeout)
         return self._run(work, timeout, is_write=True)
 
     def set_if_absent(
@@ -132,7 +132,7 @@ class Client:
         key: Key,
         *,
         if_version: Version | Omitted = OMITTED,
-        durable: bool = False,
+        durability: Durability | None = None,
         consistency: Level = None,
         timeout: float | None = None,
     ) -> bool:
@@ -141,7 +141,7 @@ class Client:
         Returns whether it happened: False = another version is in place, or none. `if_version=None` raises TypeError.
         """
         ignore_level(consistency)
-        work = self._client.delete(key, if_version=if_version, durable=durable, timeout=timeout)
+        work = self._client.delete(key, if_version=if_version, durability=durability, timeout=timeout)
         return self._run(work, timeout, is_write=True)
 
     def increment(self, key: Key, by: int = 1, *, ttl: float | None = None, timeout: float | None = None) -> int:

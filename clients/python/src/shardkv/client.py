@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import NoReturn
 
 from . import arguments, kv_pb2
-from .arguments import OMITTED, Key, Omitted, Value
+from .arguments import OMITTED, Durability, Key, Omitted, Value
 from .calls import change, change_each, compare_and_set, increment, read, read_each
 from .consistency import Consistency
 from .errors import InvalidArgumentError
@@ -108,7 +108,7 @@ class AsyncClient:
         *,
         ttl: float | None = None,
         if_version: Version | Omitted = OMITTED,
-        durable: bool = False,
+        durability: Durability | None = None,
         consistency: Level = None,
         timeout: float | None = None,
     ) -> Version | None:
@@ -117,7 +117,7 @@ class AsyncClient:
         With `if_version` only if nobody has written the key since. Returns the new entry's version; None = another
         version is in place, or none, and nothing has changed. `if_version=None` raises TypeError.
 
-        With `durable` it returns when the value is on the disks of all replicas; the servers need a data directory.
+        `durability` is "memory", "logged" or "durable"; None = that of `Options`. The last two need servers with disks.
         """
         arguments.ignore_level(consistency)
         request = Write(
@@ -125,7 +125,7 @@ class AsyncClient:
             value=arguments.data("value", value),
             ttl_ms=arguments.ttl_ms(ttl),
             if_version=arguments.if_version(if_version),
-            durable=arguments.flag("durable", durable),
+            durability=arguments.durability(durability),
         )
         return await change(self._session.cluster, request, self._seconds(timeout))
 
@@ -150,7 +150,7 @@ class AsyncClient:
         key: Key,
         *,
         if_version: Version | Omitted = OMITTED,
-        durable: bool = False,
+        durability: Durability | None = None,
         consistency: Level = None,
         timeout: float | None = None,
     ) -> bool:
@@ -162,7 +162,7 @@ class AsyncClient:
         request = Write(
             key=arguments.key(key),
             if_version=arguments.if_version(if_version),
-            durable=arguments.flag("durable", durable),
+            durability=arguments.durability(durability),
         )
         return await change(self._session.cluster, request, self._seconds(timeout)) is not None
 

@@ -7,10 +7,14 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 ABSENT: ShardState
 DELETED: RecordKind
 DESCRIPTOR: _descriptor.FileDescriptor
+DURABLE: Durability
 EXPIRED: RecordKind
 JOINING: ShardState
 LEAVING: ShardState
 LIVE: RecordKind
+LOGGED: Durability
+MEMORY: Durability
+OF_SERVER: Durability
 SERVING: ShardState
 WAITING: ShardState
 
@@ -75,8 +79,8 @@ class CopyResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., dropped_time: _Optional[int] = ..., digests: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class DeleteRequest(_message.Message):
-    __slots__ = ["durable", "if_version_time", "if_version_writer", "in_doubt_ms", "key", "version_time", "version_writer", "view"]
-    DURABLE_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ["durability", "if_version_time", "if_version_writer", "in_doubt_ms", "key", "version_time", "version_writer", "view"]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
     IF_VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
     IF_VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
     IN_DOUBT_MS_FIELD_NUMBER: _ClassVar[int]
@@ -84,7 +88,7 @@ class DeleteRequest(_message.Message):
     VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
     VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
-    durable: bool
+    durability: Durability
     if_version_time: int
     if_version_writer: int
     in_doubt_ms: int
@@ -92,7 +96,7 @@ class DeleteRequest(_message.Message):
     version_time: int
     version_writer: int
     view: int
-    def __init__(self, key: _Optional[bytes] = ..., view: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., if_version_time: _Optional[int] = ..., if_version_writer: _Optional[int] = ..., durable: bool = ..., in_doubt_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., view: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., if_version_time: _Optional[int] = ..., if_version_writer: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., in_doubt_ms: _Optional[int] = ...) -> None: ...
 
 class DeleteResponse(_message.Message):
     __slots__ = ["condition_failed", "current_version_time", "current_version_writer"]
@@ -404,8 +408,8 @@ class ResolveResponse(_message.Message):
     def __init__(self, record: _Optional[_Union[Record, _Mapping]] = ...) -> None: ...
 
 class SetRequest(_message.Message):
-    __slots__ = ["durable", "expires_at_ms", "if_absent", "if_version_time", "if_version_writer", "in_doubt_ms", "key", "ttl_ms", "value", "version_time", "version_writer", "view", "with_version"]
-    DURABLE_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ["durability", "expires_at_ms", "if_absent", "if_version_time", "if_version_writer", "in_doubt_ms", "key", "ttl_ms", "value", "version_time", "version_writer", "view", "with_version"]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     IF_ABSENT_FIELD_NUMBER: _ClassVar[int]
     IF_VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
@@ -418,7 +422,7 @@ class SetRequest(_message.Message):
     VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     WITH_VERSION_FIELD_NUMBER: _ClassVar[int]
-    durable: bool
+    durability: Durability
     expires_at_ms: int
     if_absent: bool
     if_version_time: int
@@ -431,7 +435,7 @@ class SetRequest(_message.Message):
     version_writer: int
     view: int
     with_version: bool
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., if_absent: bool = ..., if_version_time: _Optional[int] = ..., if_version_writer: _Optional[int] = ..., with_version: bool = ..., durable: bool = ..., in_doubt_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., if_absent: bool = ..., if_version_time: _Optional[int] = ..., if_version_writer: _Optional[int] = ..., with_version: bool = ..., durability: _Optional[_Union[Durability, str]] = ..., in_doubt_ms: _Optional[int] = ...) -> None: ...
 
 class SetResponse(_message.Message):
     __slots__ = ["condition_failed", "current_version_time", "current_version_writer", "version_time", "version_writer"]
@@ -528,6 +532,9 @@ class View(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., joining: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
 
 class RecordKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class Durability(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []
 
 class ShardState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 from dataclasses import dataclass, field
 
-from .arguments import number, seconds
+from .arguments import Durability, durability, number, seconds
 from .errors import InvalidArgumentError
 
 
@@ -18,6 +18,8 @@ class Options:
     attempt_timeout: float = 0.25
     """How long a read waits for one replica while there is another to ask."""
     connect_timeout: float = 1.0
+    durability: Durability | None = None
+    """Of all writes that name no level; None = the servers' level."""
     hedge_after: float | None = None
     """When a read also asks the next replica, if the first has not answered; None = never."""
     retry_ratio: float = 0.1
@@ -36,6 +38,7 @@ class Options:
 
     def __post_init__(self) -> None:
         """Raises TypeError and InvalidArgumentError."""
+        durability(self.durability)
         if not isinstance(self.tls, ssl.SSLContext | None):
             raise TypeError(f"tls must be an ssl.SSLContext, not {type(self.tls).__name__}")
         for name in ("tls_server_name", "token"):

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from . import kv_pb2
+from .arguments import Durability
 from .cluster import Cluster
 from .errors import ShardKVError
 from .frames import Method
@@ -30,8 +31,8 @@ class Write:
     """The end of the time to live, where it is known more exactly; 0 = it is not."""
     if_absent: bool = False
     if_version: Version | None = None
-    durable: bool = False
-    """It is answered when it is on the disks of all replicas."""
+    durability: Durability | None = None
+    """None = the client's."""
 
     @property
     def is_conditional(self) -> bool:
@@ -119,6 +120,7 @@ class RunningWrite(RunningCall[Version | None]):
         condition = write.if_version or NO_VERSION
         elapsed_ms = int((now - self._began) * 1000)
         in_doubt_ms = max(1, elapsed_ms) if self._may_have_happened else 0
+        durability = (write.durability or self._cluster.options.durability or "of_server").upper()
         if write.value is None:
             return kv_pb2.DeleteRequest(
                 key=write.key,
@@ -127,7 +129,7 @@ class RunningWrite(RunningCall[Version | None]):
                 version_writer=version.writer,
                 if_version_time=condition.time,
                 if_version_writer=condition.writer,
-                durable=write.durable,
+                durability=durability,
                 in_doubt_ms=in_doubt_ms,
             ).SerializeToString()
         return kv_pb2.SetRequest(
@@ -141,7 +143,7 @@ class RunningWrite(RunningCall[Version | None]):
             if_absent=write.if_absent,
             if_version_time=condition.time,
             if_version_writer=condition.writer,
-            durable=write.durable,
+            durability=durability,
             in_doubt_ms=in_doubt_ms,
         ).SerializeToString()
 
