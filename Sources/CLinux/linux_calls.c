@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "linux_calls.h"
 
+#include <stdint.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -20,3 +21,24 @@ ssize_t linux_send(int socket, const void *bytes, size_t count, int flags) {
 }
 
 void linux_name_thread(pthread_t thread, const char *name) { pthread_setname_np(thread, name); }
+
+void linux_set_time_slice(unsigned microseconds) {
+    // The first version of `struct sched_attr`, which older C libraries do not declare.
+    struct {
+        uint32_t size, policy;
+        uint64_t flags;
+        int32_t nice;
+        uint32_t priority;
+        uint64_t runtime, deadline, period;
+    } attributes;
+    if (syscall(SYS_sched_getattr, 0, &attributes, sizeof attributes, 0) != 0) return;
+    if (attributes.policy != SCHED_OTHER) return;
+    attributes.runtime = (uint64_t)microseconds * 1000;
+    syscall(SYS_sched_setattr, 0, &attributes, 0);
+}
+
+void linux_populate(void *address, size_t bytes) {
+#ifdef MADV_POPULATE_WRITE
+    madvise(address, bytes, MADV_POPULATE_WRITE);
+#endif
+}

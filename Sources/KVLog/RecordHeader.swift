@@ -39,6 +39,7 @@ struct RecordHeader {
 }
 
 extension RecordHeader {
+    @inline(always)
     init(_ record: LogRecord) {
         let kind: Kind =
             switch record.kind {
@@ -98,9 +99,9 @@ extension UnsafeRawBufferPointer {
     fileprivate mutating func takeVarint() -> UInt64? {
         var number: UInt64 = 0
         for index in 0..<Swift.min(count, 10) {
-            number |= UInt64(self[index] & 0x7f) &<< UInt64(7 * index)
+            number |= UInt64(self[index] & 0x7f) &<< UInt64(truncatingIfNeeded: 7 &* index)
             if self[index] >= 0x80 { continue }
-            _ = take(index + 1)
+            _ = take(index &+ 1)
             return number
         }
         return nil

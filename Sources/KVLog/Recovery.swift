@@ -50,6 +50,15 @@ package final class Recovery: Sendable {
     /// About how much there is to read.
     package var bytes: Int { manifest.files.count * configuration.segmentBytes }
 
+    /// A note as it was when the newest file began, without loading anything. It may be out of date, or missing.
+    package func hint(_ name: String) -> [UInt8]? {
+        guard let file = manifest.files.last, let opened = try? disk.open(file.name, room: nil) else { return nil }
+        do {
+            var reader = try SegmentReader(opened, file)
+            return reader.firstNotes()[name]?.bytes
+        } catch { return nil }
+    }
+
     /// Reads one more file. Several threads may do so at once.
     /// - Returns: False = there was none left.
     package func loadNext(_ body: (LogRecord) -> Void) -> Bool {

@@ -32,6 +32,13 @@ struct SegmentReader: ~Copyable {
         window.bytes(at: 0, count: SegmentHeader.size).flatMap { SegmentHeader($0) }
     }
 
+    /// Those of its first frame.
+    mutating func firstNotes() -> [String: LogNotes.Note] {
+        var outcome = Outcome()
+        _ = readFrame(&outcome) { _ in }
+        return outcome.notes
+    }
+
     mutating func read(_ body: (LogRecord) -> Void) -> Outcome {
         var outcome = Outcome()
         // Up to where all was on the disk; found out at the first bad frame.

@@ -16,9 +16,14 @@ package struct SteadyClock: Sendable {
     package static var wallMilliseconds: UInt64 { read(CLOCK_REALTIME) }
 
     /// Since some start: for how long things take.
-    package static var nanoseconds: UInt64 {
+    package static var nanoseconds: UInt64 { nanoseconds(of: CLOCK_MONOTONIC) }
+
+    /// The CPU time of the calling thread.
+    package static var workNanoseconds: UInt64 { nanoseconds(of: CLOCK_THREAD_CPUTIME_ID) }
+
+    private static func nanoseconds(of clock: clockid_t) -> UInt64 {
         var time = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &time)
+        clock_gettime(clock, &time)
         return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
     }
 

@@ -10,6 +10,8 @@ package protocol Surroundings: Sendable {
     var now: UInt64 { get }
     /// A steady clock for how long things take, in nanoseconds.
     var nanoseconds: UInt64 { get }
+    /// The CPU time of the calling thread, in nanoseconds.
+    var workNanoseconds: UInt64 { get }
     /// The wall clock, milliseconds since 1970: only to tell how far others are from it.
     var wall: UInt64 { get }
 
@@ -36,4 +38,5 @@ package protocol Surroundings: Sendable {
 
 extension Surroundings {
     package var nanoseconds: UInt64 { now * 1_000_000 }
+    package var workNanoseconds: UInt64 { nanoseconds }
 }

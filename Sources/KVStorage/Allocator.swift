@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 import Synchronization
 
@@ -102,7 +103,11 @@ struct Allocator {
         let bytes = slabBytes(sizeClass)
         guard reserve(bytes, headroom) else { return nil }
         let slab = sizeClass.usesLargeSlabs ? state.pointee.largeSlabs.take() : state.pointee.smallSlabs.take()
-        if slab == nil { state.pointee.allocatedBytes.subtract(bytes, ordering: .relaxed) }
+        guard let slab else {
+            state.pointee.allocatedBytes.subtract(bytes, ordering: .relaxed)
+            return nil
+        }
+        if !sizeClass.usesLargeSlabs { linux_populate(slab, bytes) }
         return slab
     }
 

@@ -22,13 +22,14 @@ package struct BulkLoader: ~Copyable {
     private let keyHash: KeyHash
     private let now: UInt64
     /// Only what is used of it costs memory. Nil = the system has none, and no record waits.
-    private let bins = Pages.map(bytes: binCount * binBytes)
+    private let bins = Pages.map(bytes: Pages.roundedUp(binCount * binBytes))
     private var usedBytes = [Int](repeating: 0, count: binCount)
     /// False = the system had no memory for a record.
     package private(set) var isComplete = true
 
     private static let binCount = 256
-    private static let binBytes = 192 << 10
+    /// Bins fill evenly. A multiple of the page size would put their ends into the same sets of the cache.
+    private static let binBytes = 192 << 10 + 320
     /// To copy a larger record costs more than its cache misses.
     private static let maxRecordBytes = 512
     /// The cache misses of so many records overlap.
@@ -45,7 +46,7 @@ package struct BulkLoader: ~Copyable {
         self.now = now
     }
 
-    deinit { if let bins { Pages.unmap(bins, bytes: Self.binCount * Self.binBytes) } }
+    deinit { if let bins { Pages.unmap(bins, bytes: Pages.roundedUp(Self.binCount * Self.binBytes)) } }
 
     /// As `Stripe.merge`. The record is in its store after `finish`.
     package mutating func add(

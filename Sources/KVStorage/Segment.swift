@@ -132,14 +132,17 @@ struct Segment {
     static func maxCount(capacity: Int) -> Int { (capacity * 13) >> 4 }
 
     /// The smallest size that holds `count` entries and leaves room to grow by a fifth.
-    static func sizeCode(fitting count: Int) -> Int {
+    static func sizeCode(fitting count: Int) -> Int { sizeCode(holding: (count * 6 + 4) / 5) }
+
+    static func sizeCode(holding count: Int) -> Int {
         var code = 0
-        while maxCount(capacity: SegmentReference.capacity(sizeCode: code)) * 5 < count * 6 { code += 1 }
+        while maxCount(capacity: SegmentReference.capacity(sizeCode: code)) < count { code += 1 }
         return code
     }
 
     /// 1,024 slots. Larger segments split, so that a single insert never moves more entries than this one holds.
     static let largestSizeCode = 14
+    static var largestCount: Int { maxCount(capacity: SegmentReference.capacity(sizeCode: largestSizeCode)) }
     /// How many slots ahead entries are asked for.
     static let prefetchDistance = 10
 }

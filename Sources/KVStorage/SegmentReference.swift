@@ -1,6 +1,7 @@
 /// A directory entry, in 8 bytes: where a segment's slots are, how many, and how many leading hash bits its records
 /// share. With the size beside the pointer a look-up goes from the directory to the slot at once, without a stop at the
-/// segment's header. Without memory (`slots` is nil) it stands for an empty segment.
+/// segment's header. Without memory (`slots` is nil) it stands for an empty segment, and the size is
+/// the one that it will begin with.
 ///
 ///     bits 63…56 size code | 55…48 depth | 47…0 address
 @usableFromInline

@@ -36,6 +36,9 @@ public final class ShardStore: Sendable {
         digests.deallocate()
     }
 
+    /// Prepares a new store for about so many records, so that its tables need not grow while they come.
+    package func expect(_ count: Int) { forEachStripe { $0.expect(count / stripeCount) } }
+
     /// The stripe of a key, by `MemoryPool.hash`.
     @inlinable
     public func stripe(_ hash: UInt64) -> Stripe {

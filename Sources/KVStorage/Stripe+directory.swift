@@ -11,7 +11,8 @@ extension Stripe {
         while true {
             let reference = reference(hash)
             guard let segment = Segment(reference) else {
-                let created = Segment(sizeCode: 0, depth: reference.depth, allocator: allocator, headroom: headroom)
+                let (sizeCode, depth) = (reference.sizeCode, reference.depth)
+                let created = Segment(sizeCode: sizeCode, depth: depth, allocator: allocator, headroom: headroom)
                 guard let created else { return nil }
                 replace(reference, near: hash, with: created.reference)
                 return created
@@ -23,6 +24,17 @@ extension Stripe {
                 : resize(segment, sizeCode: reference.sizeCode + 1, near: hash, headroom: headroom)
             if !grown { return nil }
         }
+    }
+
+    /// Gives a new table the shape to which `count` records would make it grow. A segment takes memory only with its
+    /// first record.
+    func expect(_ count: Int) {
+        precondition(state.pointee.directoryDepth == 0 && reference(0).slots == nil, "the table is new")
+        var depth = 0
+        while count >> depth > Segment.largestCount, doubleDirectory(.unlimited) { depth += 1 }
+        let sizeCode = Segment.sizeCode(holding: min(count >> depth, Segment.largestCount))
+        let planned = SegmentReference(slots: nil, sizeCode: sizeCode, depth: depth)
+        state.pointee.directory.update(repeating: planned, count: 1 << depth)
     }
 
     /// Starts loading the headers of the segment of `hash` and the next ones, at every eighth reference of the
@@ -103,7 +115,7 @@ extension Stripe {
     /// again and again; their segments grow instead. With well mixed hashes this is always true.
     private func maySplit(_ reference: SegmentReference) -> Bool {
         let segments = 1 << reference.depth
-        let fewest = Segment.maxCount(capacity: SegmentReference.capacity(sizeCode: Segment.largestSizeCode)) >> 4
+        let fewest = Segment.largestCount >> 4
         return segments * fewest <= Int(state.pointee.liveCount) + Int(state.pointee.tombstoneCount)
     }
 

@@ -43,6 +43,38 @@ import Testing
         #expect(server.owedCount == 0)
     }
 
+    @Test func aWriteThatNamesALowerLevelDoesNotWaitAndIsLoggedToo() throws {
+        let frames = DurabilityLevel.allCases.flatMap { level in
+            var request = SetRequest(key: [level.rawValue], value: [1])
+            request.durability = level
+            return Server.frame(.set, UInt32(level.rawValue), request.encoded())
+        }
+        let levels = { (bytes: [UInt8]) in
+            server.exchange(bytes).filter { $0.header.code == 0 }.map {
+                DurabilityLevel(rawValue: UInt8($0.header.requestID))
+            }
+        }
+        #expect(levels(frames) == [.logged, .memory])
+        server.node.flushLog()
+        #expect(levels([]) == [.ofServer, .durable])
+        disk.restart()
+        let recovery = try Recovery(disk: disk, identity: nil)
+        var count = 0
+        while recovery.loadNext({ _ in count += 1 }) {}
+        #expect(count == 4)
+    }
+
+    @Test func theNextStartLearnsHowManyRecordsThereAre() throws {
+        for id: UInt32 in 1...200 {
+            _ = server.exchange(set(id, bytes: 1000))
+            if id == 100 { _ = server.node.advanceCheckpoint() }
+            server.node.flushLog()
+        }
+        disk.restart()
+        let hint = try #require(try Recovery(disk: disk, identity: nil).hint(NodeNote.recordCounts))
+        #expect(NodeNote.numbers(hint).count == 4 && NodeNote.numbers(hint).reduce(0, +) == 100)
+    }
+
     /// The third record makes the log drop the two before it, and is flushed itself.
     @Test func aFlushedRecordDoesNotVouchForADroppedOne() {
         #expect(server.exchange(set(1, bytes: 5000) + set(2, bytes: 5000) + set(3)).isEmpty)

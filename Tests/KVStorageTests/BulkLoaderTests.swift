@@ -6,11 +6,12 @@ import Testing
 
 @Suite struct BulkLoaderTests {
     /// Few stripes, so that bins fill; and values on both sides of the size that goes past the bins.
-    @Test func itStoresWhatSingleMergesWould() {
+    @Test(arguments: [0, 7, 3333, 1_000_000]) func itStoresWhatSingleMergesWould(expectedCount: Int) {
         var random = SeededGenerator(seed: 1)
         let pool = MemoryPool(hashSeed: 1)
         let loaded = (0..<3).map { _ in ShardStore(pool: pool, stripeCount: 1) }
         let merged = (0..<3).map { _ in ShardStore(pool: pool, stripeCount: 1) }
+        for store in loaded { store.expect(expectedCount) }
         var loader = BulkLoader(stores: loaded, pool: pool, now: 100)
         for _ in 0..<30_000 {
             let record = Record(
@@ -37,6 +38,21 @@ import Testing
         for (one, other) in zip(loaded, merged) {
             #expect(one.contents() == other.contents() && one.digests.read() == other.digests.read())
         }
+    }
+
+    @Test func aTableThatExpectsItsRecordsDoesNotGrow() {
+        let store = ShardStore(pool: MemoryPool(hashSeed: 1), stripeCount: 1)
+        let shape = { (0..<64).map { store.stripe(0).reference($0 << 58) }.map { [$0.depth, $0.sizeCode] } }
+        store.expect(11_000)
+        let planned = shape()
+        for number in 0..<11_000 {
+            let version = Version(time: 1, writer: 1)
+            store.merge(
+                Record(key: Array("\(number)".utf8), value: [], version: version, expiresAt: 0, kind: .live),
+                now: 1
+            )
+        }
+        #expect(shape() == planned)
     }
 
     /// In a process of its own, because the limit holds for all of it.

@@ -21,6 +21,13 @@ ssize_t linux_send(int socket, const void *bytes, size_t count, int flags);
 // Names a thread for ps and top; at most 15 bytes.
 void linux_name_thread(pthread_t thread, const char *name);
 
+// Asks for short turns on a core: the calling thread then gets one as soon as it wakes, and its share stays the same.
+// Kernels before 6.12 ignore it.
+void linux_set_time_slice(unsigned microseconds);
+
+// Gives whole pages their memory in one call, which costs less than a fault for each. Kernels before 5.14 ignore it.
+void linux_populate(void *address, size_t bytes);
+
 // Starts loading the cache line of an address that is read soon. Any address is allowed.
 static inline void linux_prefetch(const void *address) { __builtin_prefetch(address, 0, 3); }
 

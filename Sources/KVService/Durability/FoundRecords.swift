@@ -26,6 +26,9 @@ package struct FoundRecords: Sendable {
         let stores = (1...shardCount).map { _ in
             ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
         }
+        for (store, count) in zip(stores, NodeNote.numbers(recovery.hint(NodeNote.recordCounts) ?? [])) {
+            store.expect(min(Int(clamping: count), recovery.bytes))
+        }
         var time: UInt64 = 0
         // Their first reader is alone with the records, or compares them before.
         var loader = BulkLoader(stores: stores, pool: pool, now: now)

@@ -21,8 +21,11 @@ package struct CheckpointSlices: Sendable {
     /// Those of more than a millisecond.
     package private(set) var slowCount = 0
     package private(set) var longestNanoseconds: UInt64 = 0
+    /// The most CPU time of one. It leaves out the waits for a core.
+    package private(set) var mostWorkNanoseconds: UInt64 = 0
 
-    mutating func note(nanoseconds: UInt64) {
+    mutating func note(nanoseconds: UInt64, work: UInt64) {
+        mostWorkNanoseconds = max(mostWorkNanoseconds, work)
         count += 1
         if nanoseconds > 1_000_000 { slowCount += 1 }
         longestNanoseconds = max(longestNanoseconds, nanoseconds)
@@ -41,6 +44,7 @@ extension Node {
     package func advanceCheckpoint(isWanted: Bool = false) -> Bool {
         guard let log else { return false }
         return log.checkpoint.withLock { run in
+            noteRecordCounts(log)
             if run == nil {
                 run = beginCheckpoint(log, isWanted: isWanted)
                 return run != nil
@@ -76,16 +80,26 @@ extension Node {
 
     /// About what the records take on the disk. The keys of tombstones are not counted anywhere, so they are guessed.
     private func checkpointBytes(_ log: NodeLog) -> Int {
-        var bytes = 0
-        for shard in 1...shardCount {
+        sums(log) { $0.liveBytes + 24 * $0.liveCount + 48 * $0.tombstoneCount }.reduce(0, +)
+    }
+
+    /// Tells the next start how large its tables will be, whenever the memory has changed by a sixteenth.
+    private func noteRecordCounts(_ log: NodeLog) {
+        let (bytes, noted) = (pool.allocatedBytes, log.countedAtBytes.load(ordering: .relaxed))
+        guard abs(bytes - noted) > noted / 16 else { return }
+        log.countedAtBytes.store(bytes, ordering: .relaxed)
+        let counts = sums(log) { $0.liveCount + $0.tombstoneCount }
+        log.records.setNote(NodeNote.recordCounts, to: NodeNote.bytes(counts.map { UInt64($0) }))
+    }
+
+    /// For each shard, over its replica and what was found of it.
+    private func sums(_ log: NodeLog, _ amount: (ShardStatistics) -> Int) -> [Int] {
+        (1...shardCount).map { shard in
             withStores {
-                for case let store? in [log.found(shard), table[shard].store?.takeUnretainedValue()] {
-                    let counts = store.statistics
-                    bytes += counts.liveBytes + 24 * counts.liveCount + 48 * counts.tombstoneCount
-                }
+                [log.found(shard), table[shard].store?.takeUnretainedValue()]
+                    .reduce(0) { sum, store in sum + (store.map { amount($0.statistics) } ?? 0) }
             }
         }
-        return bytes
     }
 
     /// - Returns: whether all shards are written.
@@ -96,8 +110,12 @@ extension Node {
             if run.cursor == .start { run.store = store }
             // What has come into another store since is in the log behind the checkpoint's beginning.
             guard let store, store === run.store else { return nil }
-            let start = surroundings.nanoseconds
-            defer { log.slices.withLock { $0.note(nanoseconds: surroundings.nanoseconds - start) } }
+            let (start, work) = (surroundings.nanoseconds, surroundings.workNanoseconds)
+            defer {
+                log.slices.withLock {
+                    $0.note(nanoseconds: surroundings.nanoseconds - start, work: surroundings.workNanoseconds - work)
+                }
+            }
             return store.scan(from: run.cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
                 run.appender.append(
                     key: $0.key,
@@ -133,6 +151,8 @@ enum NodeNote {
     static let incarnation = "incarnation"
     /// The greatest time of all tombstones that went, for each shard.
     static let droppedTimes = "dropped-times"
+    /// About how many records each shard has.
+    static let recordCounts = "record-counts"
 
     static func bytes(_ numbers: [UInt64]) -> [UInt8] {
         numbers.flatMap { number in withUnsafeBytes(of: number.littleEndian) { Array($0) } }

@@ -57,6 +57,8 @@ final class NodeLog: Sendable {
     let appender: LogAppender
     let checkpoint = Mutex<CheckpointRun?>(nil)
     let slices = Mutex(CheckpointSlices())
+    /// The memory of all records when they were last counted for `NodeNote.recordCounts`.
+    let countedAtBytes = Atomic(0)
     /// The operator has been told that the disk lacks records.
     let isReported = Atomic(false)
     private let state: Mutex<State>

@@ -120,8 +120,10 @@ extension NodeReading {
         )
         text.add(
             "shardkv_checkpoint_longest_slice_seconds",
-            "The longest slice of a checkpoint since the start.",
-            Double(slices.longestNanoseconds) / 1e9
+            "The longest slice of a checkpoint since the start; cpu = without waits for a core.",
+            .gauge,
+            by: "clock",
+            [("wall", Double(slices.longestNanoseconds) / 1e9), ("cpu", Double(slices.mostWorkNanoseconds) / 1e9)]
         )
     }
 }

@@ -46,6 +46,7 @@ final class ServerSurroundings: Surroundings {
 
     var now: UInt64 { clock.milliseconds }
     var nanoseconds: UInt64 { SteadyClock.nanoseconds }
+    var workNanoseconds: UInt64 { SteadyClock.workNanoseconds }
     var wall: UInt64 { SteadyClock.wallMilliseconds }
 
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) {
