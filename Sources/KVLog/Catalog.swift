@@ -11,6 +11,7 @@ struct Catalog: Sendable {
     }
     /// Files that do not count any more. They go in this order.
     private(set) var dropped: [String]
+    /// Former files of the log come first, and the log takes from there: a flush is faster where no block is new.
     private(set) var spares: [String]
     /// Room for the checkpoint under way, which the log must not take: only a checkpoint makes the log shorter.
     private var checkpointSpares: [String] = []
@@ -24,6 +25,8 @@ struct Catalog: Sendable {
 
     /// So many segments are kept for tombstones on a full disk.
     static let reservedSegments = 2
+    /// With so many spare files, an old file of the log is deleted and not used again.
+    private static let maxSpares = 4
 
     /// - Parameter names: all files of the directory.
     init(disk: any Disk, segmentBytes: Int, ablations: Set<LogAblation>, manifest: Manifest, names: [String]) {
@@ -89,7 +92,7 @@ struct Catalog: Sendable {
     ) throws(DiskError) -> Segment {
         let room = max(segmentBytes, SegmentHeader.size + (notes?.size ?? 0) + (first?.size ?? 0))
         let isSetAside = kind == .checkpoint && !checkpointSpares.isEmpty
-        let spare = isSetAside ? checkpointSpares.removeLast() : try takeSpare(usesReserve: usesReserve)
+        let spare = isSetAside ? checkpointSpares.removeLast() : try takeSpare(for: kind, usesReserve: usesReserve)
         let file: any DiskFile
         do {
             file = try disk.open(spare, room: room)
@@ -116,7 +119,7 @@ struct Catalog: Sendable {
     /// Sets one more file aside for the checkpoint. False = there is no room for it.
     mutating func reserveForCheckpoint(usesReserve: Bool) -> Bool {
         let known = fullness
-        guard let spare = try? takeSpare(usesReserve: usesReserve) else {
+        guard let spare = try? takeSpare(for: .checkpoint, usesReserve: usesReserve) else {
             // The log still has room in its own file.
             fullness = known
             return false
@@ -134,11 +137,11 @@ struct Catalog: Sendable {
         return fullness != nil && bytes < spares.count * segmentBytes && freed > bytes + segmentBytes
     }
 
-    private mutating func takeSpare(usesReserve: Bool) throws(DiskError) -> String {
+    private mutating func takeSpare(for kind: SegmentKind, usesReserve: Bool) throws(DiskError) -> String {
         if spares.count <= Self.reservedSegments {
             do { try makeSpare() } catch { if spares.isEmpty || error.isFull && !usesReserve { throw error } }
         }
-        return spares.removeFirst()
+        return kind == .log ? spares.removeFirst() : spares.removeLast()
     }
 
     private mutating func makeSpare() throws(DiskError) {
@@ -168,8 +171,10 @@ struct Catalog: Sendable {
     mutating func tidy() throws(DiskError) -> Bool {
         try commitBeforeDeletion()
         if let name = dropped.first {
-            if spares.count <= Self.reservedSegments, !ablations.contains(.reserve) {
-                try recycle(name)
+            let isLog = FileName(name)?.kind == .log
+            let wanted = isLog && fullness == nil ? Self.maxSpares : Self.reservedSegments + 1
+            if spares.count < wanted, !ablations.contains(.reserve) {
+                try recycle(name, at: isLog ? 0 : spares.count)
             } else {
                 try disk.remove(name)
             }
@@ -193,13 +198,13 @@ struct Catalog: Sendable {
         hasManifestRoom = false
     }
 
-    private mutating func recycle(_ name: String) throws(DiskError) {
+    private mutating func recycle(_ name: String, at place: Int) throws(DiskError) {
         let spare = "spare-\(takeNumber())"
         do {
             // Its end may have been cut off, or it had a very large record.
             try disk.open(name, room: segmentBytes).truncate(to: segmentBytes)
             try disk.rename(name, to: spare)
-            spares.append(spare)
+            spares.insert(spare, at: place)
         } catch {
             try disk.remove(name)
         }

@@ -22,7 +22,8 @@ package final class Checkpoint: Sendable {
 
     init(log: RecordLog, frameBytes: Int, start: CheckpointStart) {
         self.log = log
-        signals = LogSignals(maxBufferedBytes: .max, frameBytes: frameBytes)
+        // New memory would cost page faults while a stripe is locked.
+        signals = LogSignals(maxBufferedBytes: .max, frameBytes: frameBytes, maxSpareFrames: .max)
         self.start = start
     }
 

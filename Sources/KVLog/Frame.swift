@@ -29,10 +29,10 @@ final class Frame: @unchecked Sendable {
     var capacity: Int { bytes.count }
     var hasLiveRecords: Bool { content.hasLiveRecords }
 
-    func hasRoom(for header: RecordHeader) -> Bool { bytes.count - size >= header.maxRecordBytes }
-
-    /// - Precondition: there is room.
-    func append(_ header: RecordHeader, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+    /// - Returns: false = there is no room for it.
+    @discardableResult @inline(always)
+    func append(_ header: RecordHeader, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) -> Bool {
+        guard bytes.count - size >= header.maxRecordBytes else { return false }
         let start = bytes.baseAddress!
         let target = header.write(to: start + content.end, after: content.last)
         if let source = key.baseAddress { target.copyMemory(from: source, byteCount: key.count) }
@@ -40,6 +40,7 @@ final class Frame: @unchecked Sendable {
         content.end = (target - start) + key.count + value.count
         content.last = header
         if header.kind == .live { content.hasLiveRecords = true }
+        return true
     }
 
     /// As it stands in a file from now on.

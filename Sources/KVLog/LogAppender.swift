@@ -27,8 +27,6 @@ package final class LogAppender: Sendable {
     private let durable = Atomic<UInt64>(0)
     private let lost = Atomic<UInt64>(0)
 
-    private static let maxSpareFrames = 4
-
     init(signals: LogSignals) {
         self.signals = signals
     }
@@ -46,9 +44,10 @@ package final class LogAppender: Sendable {
         }
         let header = RecordHeader(record)
         return queue.withLock { queue in
-            if queue.current?.hasRoom(for: header) != true { beginFrame(&queue, for: header) }
+            while queue.current?.append(header, key: record.key, value: record.value) != true {
+                beginFrame(&queue, for: header)
+            }
             queue.ordinal += 1
-            queue.current!.append(header, key: record.key, value: record.value)
             return queue.ordinal
         }
     }
@@ -114,7 +113,7 @@ package final class LogAppender: Sendable {
 
     private func release(_ frame: Frame, _ queue: inout Queue) {
         signals.bufferedBytes.subtract(frame.size, ordering: .relaxed)
-        guard frame.capacity == signals.frameBytes, queue.spare.count < Self.maxSpareFrames else { return }
+        guard frame.capacity == signals.frameBytes, queue.spare.count < signals.maxSpareFrames else { return }
         frame.reset()
         queue.spare.append(frame)
     }
@@ -131,8 +130,11 @@ final class LogSignals: Sendable {
     let maxBufferedBytes: Int
     /// The usual size of a frame.
     let frameBytes: Int
+    /// How many written frames an appender keeps for its next records.
+    let maxSpareFrames: Int
 
-    init(maxBufferedBytes: Int, frameBytes: Int) {
+    init(maxBufferedBytes: Int, frameBytes: Int, maxSpareFrames: Int = 4) {
+        self.maxSpareFrames = maxSpareFrames
         self.maxBufferedBytes = maxBufferedBytes
         self.frameBytes = frameBytes
     }

@@ -46,7 +46,7 @@ final class LogNotes: Sendable {
             let frame = Frame(capacity: records.reduce(FrameHeader.size) { $0 + $1.0.maxRecordBytes }, owner: nil)
             for (header, name, note) in records {
                 Array(name.utf8).withUnsafeBytes { key in
-                    note.bytes.withUnsafeBytes { frame.append(header, key: key, value: $0) }
+                    note.bytes.withUnsafeBytes { _ = frame.append(header, key: key, value: $0) }
                 }
             }
             return frame

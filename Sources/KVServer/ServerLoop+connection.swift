@@ -116,7 +116,7 @@ extension ServerLoop {
         if firstReadAt == 0 { firstReadAt = now }
         if now == firstReadAt && readAt == clock.busy { return 0 }
         // Of clocks that tell milliseconds, one may have passed in no time.
-        isOverdue = now &- firstReadAt >= 2
+        isOverdue = now &- firstReadAt >= (mailbox.hasLateAnswers ? 1 : 2)
         let busy = clock.busyNow
         return queue.refusedTimeout(waited: busy - readAt, now: busy)
     }

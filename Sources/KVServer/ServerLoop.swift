@@ -37,7 +37,8 @@ struct ServerLoop: ~Copyable {
     var nextDeadlineCheck = UInt64.max
     /// When the pass read its first requests, in milliseconds since 1970; 0 = it has not yet.
     var firstReadAt: UInt64 = 0
-    /// The pass has lasted for more than a millisecond: it ends, and another one takes the events that are left.
+    /// The pass has lasted for more than a millisecond, or less while late answers wait for its end. It ends, and
+    /// another one takes the events that are left.
     var isOverdue = false
     /// Connections with requests that are not short.
     var turns = TurnQueue()

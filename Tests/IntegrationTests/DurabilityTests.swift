@@ -155,7 +155,8 @@ extension ProcessTests {
             #expect(try await cluster.shell(["get a", "get b", "get durable"]) == ["1", "2", "(nil)"])
         }
 
-        @Test(arguments: [[1, 2], [2, 1]]) func aReplicaWithoutADiskTakesOnlyTheLevelMemory(owners: [Int]) async throws {
+        @Test(arguments: [[1, 2], [2, 1]]) func aReplicaWithoutADiskTakesOnlyTheLevelMemory(owners: [Int]) async throws
+        {
             let cluster = try Cluster(nodes: 2, shards: [owners], starts: false)
             try cluster.start("n1", options: ["--data-dir", cluster.dataPath("n1")])
             try cluster.start("n2")

@@ -58,6 +58,25 @@ import Testing
         #expect(try reload().faults.isEmpty)
     }
 
+    @Test func theLogReusesItsFilesAndNothingOldComesBack() throws {
+        var time: UInt64 = 0
+        let write = { (key: String, count: Int) in
+            for _ in 0..<count {
+                time += 1
+                appender.append(Row(key, String(repeating: key, count: 30), at: time))
+                log.flush(now: 0)
+            }
+        }
+        write("old", 300)
+        try log.checkpoint([Row("kept", "v", at: 1)])
+        while log.tidy() {}
+        let used = disk.usedBytes
+        write("new", 70)
+        #expect(disk.usedBytes == used)
+        let loaded = try reload()
+        #expect(Set(loaded.rows.keys) == ["kept", "new"] && loaded.faults.isEmpty)
+    }
+
     @Test func aFullDiskTakesTombstones() throws {
         let used = disk.usedBytes
         disk.setFaults { $0.capacity = used }

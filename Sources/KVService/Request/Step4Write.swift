@@ -61,6 +61,8 @@ extension NodeHandler {
         target.pointee.stripe.unlock()
         if isAlone && !isDurable && !mutation.pointee.withVersion {
             writer.mutation(request.pointee.requestID, to: output)
+        } else if isAlone && ordinal > 0 && !mutation.pointee.withVersion {
+            answerAfterFlush(request, ordinal: ordinal)
         } else {
             let stored = StoredWrite(
                 shard: shard,

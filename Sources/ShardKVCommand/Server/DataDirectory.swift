@@ -1,4 +1,6 @@
+import CLinux
 import Dispatch
+import Glibc
 import KVLog
 import KVService
 import KVStorage
@@ -14,6 +16,8 @@ struct DataDirectory: Sendable {
 
     /// How long a write waits for its flush, at most, where nobody waits for it.
     private static let flushMilliseconds = 500
+    /// Of both threads. It is shorter than that of the event loops, so they need not wait for a core behind these.
+    private static let timeSliceMicroseconds: UInt32 = 500
 
     /// Reads the directory, which is made if it is missing.
     static func open(
@@ -61,6 +65,7 @@ struct DataDirectory: Sendable {
             group.addTask {
                 await withTaskCancellationHandler {
                     _ = try? await threads.runIfActive {
+                        linux_set_time_slice(Self.timeSliceMicroseconds)
                         var next = DispatchTime.now()
                         while alarm.wait(until: next) {
                             next = .now() + .milliseconds(Self.flushMilliseconds)
@@ -76,16 +81,27 @@ struct DataDirectory: Sendable {
                 while !Task.isCancelled {
                     try? await Task.sleep(for: .milliseconds(Self.flushMilliseconds))
                     try? await threads.runIfActive {
+                        linux_set_time_slice(Self.timeSliceMicroseconds)
                         // A checkpoint that the end cuts short is deleted after the next start.
-                        while !alarm.isStopped && log.tidy() {}
-                        while !alarm.isStopped && node.advanceCheckpoint() {}
-                        while !alarm.isStopped && log.tidy() {}
+                        Self.repeatWithPauses { !alarm.isStopped && log.tidy() }
+                        Self.repeatWithPauses { !alarm.isStopped && node.advanceCheckpoint() }
+                        Self.repeatWithPauses { !alarm.isStopped && log.tidy() }
                     }
                 }
             }
         }
         node.onWaitingForDisk(nil)
         try? await threads.shutdownGracefully()
+    }
+
+    /// Leaves the core between two steps before the system takes it within one, where the thread may hold a lock.
+    private static func repeatWithPauses(_ step: () -> Bool) {
+        var began = ContinuousClock.now
+        while step() {
+            if began.duration(to: .now) < .microseconds(timeSliceMicroseconds / 4) { continue }
+            usleep(1)
+            began = .now
+        }
     }
 
     /// Writes the rest, and says so if something is missing on the disk.
