@@ -48,6 +48,13 @@ class Process:
         # One that was stopped takes the signal when it goes on.
         self.send(signal.SIGCONT)
 
+    def free_threads(self, but: str) -> None:
+        """Lets its threads run on any core, except those of one name."""
+        for name in Path(f"/proc/{self.id}/task").glob("*/comm"):
+            with contextlib.suppress(OSError):
+                if name.read_text().strip() != but:
+                    os.sched_setaffinity(int(name.parent.name), os.sched_getaffinity(0))
+
     def finish(self) -> int:
         """Waits for its end; returns the exit code."""
         try:

@@ -41,7 +41,7 @@ class Server:
 
     def wait(self) -> None:
         """Until it answers a request."""
-        with self.start("wait", seconds=10) as generator:
+        with self.start("wait", seconds=120) as generator:
             if generator.finish() != 0:
                 raise MeasureError(f"a server does not start: {self.process.output}{self.process.errors}")
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import re
+import socket
 import tempfile
 import time
 from argparse import Namespace
@@ -19,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster import Cluster, all_on, metric, one_node
-from processes import free_port
+from processes import Process, free_port
 from programs import MeasureError
 from report import Report
 from samples import in_turns, middle, ratios, spread
@@ -92,12 +93,17 @@ def flushes(records: int, seconds: float) -> dict[str, float]:
 
 def durable(report: Report, options: Namespace) -> None:
     """Throughput of durable writes beside logged ones."""
-    report.text("The disk alone: each flush covers half the Sets in flight, as when a server works on the other half.")
+    report.text(
+        "The disk alone: each flush covers half the Sets in flight, as when a server works on the other half. A\n"
+        "server's threads first share one core. With `any`, only its event loop is held to that core."
+    )
     with ExitStack() as stack:
         servers = {level: stack.enter_context(ours(level)) for level in ("logged", "durable")}
         for level in ("always", "everysec"):
             servers[level] = stack.enter_context(valkey("--appendonly", "yes", "--appendfsync", level))
-        for connections, depth in ((1, 1), (16, 16), (64, 64)):
+        for connections, depth, cores in ((1, 1, "one"), (16, 16, "one"), (64, 64, "one"), (64, 64, "any")):
+            for server in servers.values() if cores == "any" else ():
+                server.process.free_threads(but="loop-0" if server.protocol == "kv" else "valkey-server")
             load = {"get_percent": 0, "connections": connections, "depth": depth, "seconds": options.seconds}
             in_flight = connections * depth
             turns = {name: partial(one.run, **load) for name, one in servers.items()}
@@ -107,6 +113,7 @@ def durable(report: Report, options: Namespace) -> None:
             report.row(
                 {
                     "Sets in flight": f"{in_flight:,}",
+                    "cores": cores,
                     "durable, Sets/s": f"{middle(runs['durable'], 'ops_per_second'):,.0f}",
                     "p99 µs": f"{middle(runs['durable'], 'p99_us'):,.0f}",
                     "durable / logged": spread(speed) + (f", target {DURABLE_TARGET}" if in_flight == 4096 else ""),
@@ -118,21 +125,34 @@ def durable(report: Report, options: Namespace) -> None:
 
 
 def restart(report: Report, options: Namespace) -> None:
-    """CPU seconds of a start, for each GB of memory."""
-    with ExitStack() as stack:
-        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="shardkv-measure."))
+    """CPU seconds of a start, for each GB of memory. Valkey starts from its snapshot, which is its faster way."""
+    with tempfile.TemporaryDirectory(prefix="shardkv-measure.") as folder, ExitStack() as stack:
         cluster = stack.enter_context(Cluster(1, all_on("n1"), threads=1, data_dir=f"{folder}/data"))
         cluster.nodes["n1"].fill(depth=64, keys=options.keys)
-        written = sum(file.stat().st_size for file in Path(folder, "data").iterdir())
-        process = cluster.restart("n1").process
-        gigabytes = process.resident_bytes / 1e9
+        with serving("valkey", options=["--dir", folder]) as peer:
+            peer.fill(depth=64, keys=options.keys)
+            with socket.create_connection(("127.0.0.1", peer.port)) as connection:
+                connection.sendall(b"SAVE\r\n")
+                connection.recv(100)
+
+        def cost(process: Process) -> dict[str, float]:
+            seconds, gigabytes = process.cpu_seconds, process.resident_bytes / 1e9
+            return {"seconds": seconds, "GB": gigabytes, "per GB": seconds / gigabytes}
+
+        def start_valkey() -> dict[str, float]:
+            with serving("valkey", options=["--dir", folder]) as peer:
+                return cost(peer.process)
+
+        runs = in_turns(options.rounds, {"ours": lambda: cost(cluster.restart("n1").process), "Valkey": start_valkey})
+    for name, results in runs.items():
+        per_gigabyte = spread([result["per GB"] for result in results])
         report.row(
             {
-                "restart": f"{options.keys:,} keys",
-                "memory": f"{gigabytes:.2f} GB",
-                "disk": f"{written / 1e9:.2f} GB",
-                "CPU": f"{process.cpu_seconds:.1f} s",
-                "CPU per GB": f"{process.cpu_seconds / gigabytes:.1f} s, target {RESTART_TARGET}",
+                f"restart with {options.keys:,} keys": name,
+                "memory": f"{middle(results, 'GB'):.2f} GB",
+                "CPU": f"{middle(results, 'seconds'):.1f} s",
+                "CPU s per GB": per_gigabyte + (f", target {RESTART_TARGET}" if name == "ours" else ""),
+                "per GB / Valkey's": spread(ratios(results, runs["Valkey"], "per GB")),
             }
         )
 
@@ -163,10 +183,10 @@ def checkpoint(report: Report, options: Namespace) -> None:
         written = int(re.findall(r"\bwrite_bytes: (\d+)", Path(f"/proc/{server.process.id}/io").read_text())[0])
         after = [run() for _ in during]
         usual, slow = (metric(admin, f'checkpoint_slices_total{{speed="{each}"}}') for each in ("usual", "slow"))
-        longest = metric(admin, "checkpoint_longest_slice_seconds")
-    report.text("A checkpoint locks one stripe at a time, for one slice. A slice's time includes any wait for a core.")
-    cells = {"above 1 ms": f"{slow:,.0f}", "longest": f"{longest * 1000:.2f} ms, target 1"}
-    report.row({"slices of a checkpoint": f"{usual + slow:,.0f}", **cells})
+        wall, cpu = (metric(admin, f'checkpoint_longest_slice_seconds{{clock="{each}"}}') for each in ("wall", "cpu"))
+    report.text("A checkpoint locks one stripe at a time, for one slice. Wall time includes the machine's own stalls.")
+    cells = {"longest, CPU": f"{cpu * 1000:.2f} ms, target 1", "longest, wall": f"{wall * 1000:.2f} ms"}
+    report.row({"slices of a checkpoint": f"{usual + slow:,.0f}", **cells, "above 1 ms, wall": f"{slow:,.0f}"})
     report.text("10,000 Gets and Sets a second, in runs of 0.5 s.")
     for name, runs in (("during a checkpoint", during), ("after it", after)):
         cells = {f"{each}, ms": spread([run[f"{each}_us"] / 1000 for run in runs]) for each in ("p99", "max")}
