@@ -150,6 +150,9 @@ fi
 
 kept="Its data is lost then; --data-dir DIR would keep it."
 [ -z "$data" ] || kept="Its data stays in $data."
+if grep -q "began empty" "$logs/status"; then
+    kept+=$'\n'"The data of the last run is gone, so shardkv status reports a loss for ten minutes."
+fi
 cat <<END
 ready
 

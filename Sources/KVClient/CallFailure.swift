@@ -39,7 +39,7 @@ package struct CallFailure: Error, Hashable, Sendable, CustomStringConvertible {
         }
         let message =
             replicas.count == 1
-            ? list(replicas, namesCodes: false) : "no node answered: \(list(replicas, namesCodes: true))"
+            ? list(replicas, namesCodes: false) : "all attempts failed: \(list(replicas, namesCodes: true))"
         var failure = CallFailure(last.error.code, message, node: last.node, replicas: replicas)
         if isOutOfBudget { failure.endForBudget() }
         return failure

@@ -19,7 +19,6 @@ package struct Explanation {
 
     package let hash: UInt32
     package let shard: Int
-    package let mapEpoch: UInt64
     package let mapMembers: [String]
     /// The newest that a server told; nil = none yet, so that the map counts.
     package let view: View?
@@ -48,7 +47,6 @@ extension ClusterClient {
         return Explanation(
             hash: key.withUnsafeBytes { RoutingHash.fnv1($0) },
             shard: route.shard,
-            mapEpoch: mapEpoch ?? 0,
             mapMembers: members,
             view: view(of: route.shard),
             replicas: route.nodes.map { node in

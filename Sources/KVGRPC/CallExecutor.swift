@@ -107,7 +107,7 @@ final class CallExecutor {
         if call.isNextMessageCompressed {
             return connection.fail(
                 call,
-                RPCError(.unimplemented, "compressed messages are not taken: send them as they are")
+                RPCError(.unimplemented, "compressed messages are not supported: turn compression off")
             )
         }
         guard let message = call.onlyMessage else {

@@ -30,7 +30,7 @@ extension ClusterRouter {
             nodes = try await members(of: request.shard, timeoutMilliseconds)
         } else {
             guard let (node, token) = Self.split(request.pageToken) else {
-                throw RPCError(.invalidArgument, "the page token is none that this port gave")
+                throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page")
             }
             (nodes, request.pageToken) = ([node], token)
         }

@@ -20,7 +20,7 @@ struct Manifest: Sendable, Equatable {
     var files: [File] = []
     /// False = records are missing that the disk could not take.
     var isComplete = true
-    /// The process ended in order: nothing is missing at the end either.
+    /// The log was closed cleanly: nothing is missing at the end either.
     var isClosed = false
 
     /// Grows with each change.

@@ -39,7 +39,7 @@ package struct RecoveryReport: Sendable {
     package var files: [File] = []
     /// What is missing of all that was ever flushed; empty = nothing.
     package var faults: [LogFault] = []
-    /// The node ended in order, so that nothing is missing that had not been flushed either. Otherwise up to a second
+    /// It was closed cleanly, so that nothing is missing that had not been flushed either. Otherwise up to a second
     /// may be.
     package var wasClosed: Bool
 

@@ -79,7 +79,7 @@ extension ServerLoop {
     private mutating func refusePlain(_ connection: Connection.Pointer) -> Int {
         let error = RPCError(
             .invalidArgument,
-            "the server speaks TLS at this port: give the client the authority of its certificate",
+            "the server speaks TLS at this port: give the client the CA of its certificate",
             serverTimeMilliseconds: clock.now
         )
         let answer = OutputBuffer(capacity: 512)

@@ -85,7 +85,7 @@ extension NodeHandler {
     func cursor(_ pageToken: [UInt8], of shard: Int, generation: UInt64) throws(RPCError) -> ScanCursor {
         if pageToken.isEmpty { return .start }
         guard let token = PageToken(pageToken) else {
-            throw RPCError(.invalidArgument, "the page token is none that a server gave")
+            throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page")
         }
         guard token.incarnation == node.process && token.store == generation else { throw stale(shard) }
         return token.cursor

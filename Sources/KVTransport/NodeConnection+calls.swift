@@ -206,7 +206,7 @@ extension NodeConnection {
         case .draining(let error), .ended(let error): throw Refused(outcome: .unsent(error))
         case .open(let maxPayloadBytes):
             if payloadBytes > maxPayloadBytes {
-                let message = "a request of \(payloadBytes) bytes; the node takes at most \(maxPayloadBytes)"
+                let message = "request too large: \(payloadBytes) bytes (limit \(maxPayloadBytes))"
                 throw Refused(outcome: .failed(RPCError(.invalidArgument, message)))
             }
         }

@@ -282,7 +282,7 @@ extension NodeConnection {
 
     private func tooLarge(_ frame: ResponseReader.Frame) -> RPCError {
         let message =
-            "an answer of \(frame.header.payloadLength) bytes; at most \(options.maxResponseBytes) are read"
+            "answer too large: \(frame.header.payloadLength) bytes (limit \(options.maxResponseBytes))"
         return RPCError(.resourceExhausted, message, reason: .tooLarge)
     }
 

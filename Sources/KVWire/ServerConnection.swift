@@ -278,7 +278,7 @@ package struct ServerConnection: ~Copyable {
         case .request:
             let error = RPCError(
                 .resourceExhausted,
-                "a payload of \(header.payloadLength) bytes; this server takes \(maxPayloadBytes)",
+                "request too large: \(header.payloadLength) bytes (limit \(maxPayloadBytes))",
                 reason: .tooLarge,
                 serverTimeMilliseconds: now
             )

@@ -24,7 +24,7 @@ final class ClusterIdentity: Sendable {
         if hello.cluster != known {
             let message =
                 "node \(hello.node) is of another cluster, \(hello.cluster), than this client, \(known): correct its address, "
-                + "or make a new client if the cluster was begun anew"
+                + "or make a new client if the cluster was created again"
             throw RPCError(.unavailable, message, reason: .stranger)
         }
     }

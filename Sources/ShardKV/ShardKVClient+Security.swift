@@ -46,7 +46,10 @@ extension ShardKVClient {
         /// - Throws: INVALID_ARGUMENT for anything else.
         public init(_ text: String) throws(ShardKVError) {
             guard let secret = AccessToken(text) else {
-                throw ShardKVError(.invalidArgument, "this is no token: one begins with shardkv_ and has 72 characters")
+                throw ShardKVError(
+                    .invalidArgument,
+                    "invalid token: a token begins with shardkv_ and has 72 characters"
+                )
             }
             self.secret = secret
         }

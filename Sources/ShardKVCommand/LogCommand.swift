@@ -15,17 +15,17 @@ struct LogCommand: ParsableCommand {
 
     struct Check: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Read all of a data directory: what it holds, and whether it is whole.",
+            abstract: "Read a data directory or a backup, and report its contents and any damage.",
             discussion: """
-                Changes nothing. The node must not run. Exit code 0 if all is there that was ever on the disk; 2, with one \
-                fault a line on standard error, if not.
+                Changes nothing. The node must not run. Exit code 0 if nothing is missing or damaged; otherwise 2, \
+                with one line for each fault on standard error.
 
                 EXAMPLES
                   $ shardkv log check /var/lib/shardkv/n1
                   FILE          RECORDS  TOMBSTONES  BYTES
                   checkpoint-7  20000    0           1605632
                   log-9         1200     31          98304
-                  node n1 of cluster c1: whole, ended in order
+                  node n1 of cluster c1: intact, closed cleanly
 
                   $ shardkv log check broken
                   error: log-9: damaged from byte 4096 to 8192
@@ -59,8 +59,8 @@ extension RecoveryReport {
     var text: String {
         var table = TextTable(header: ["FILE", "RECORDS", "TOMBSTONES", "BYTES"])
         for file in files { table.append([file.name, "\(file.records)", "\(file.tombstones)", "\(file.bytes)"]) }
-        let state = faults.isEmpty ? "whole" : "incomplete"
-        let end = wasClosed ? "ended in order" : "ended without notice, so what was not flushed yet is missing"
+        let state = faults.isEmpty ? "intact" : "incomplete"
+        let end = wasClosed ? "closed cleanly" : "not closed cleanly, so unflushed writes are missing"
         return table.text + "node \(identity.node) of cluster \(identity.cluster): \(state), \(end)\n"
     }
 }

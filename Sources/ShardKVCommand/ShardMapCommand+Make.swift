@@ -29,10 +29,10 @@ extension ShardMapCommand {
         @Option(parsing: .unconditional, help: "Give each shard a random number of nodes from --replicas to this.")
         var maxReplicas: Int?
 
-        @Flag(help: "Place shards on the nodes in turn rather than at random.")
+        @Flag(help: "Place shards round-robin, not at random.")
         var stripe = false
 
-        @Option(help: "The address of all nodes, or those of several hosts with commas, which get nodes in turn.")
+        @Option(help: "One host, or several with commas. The nodes are spread over them round-robin.")
         var address = ShardMapGenerator.defaultAddress
 
         @Option(parsing: .unconditional, help: "The port of each host's first node; its next ones have the next ports.")

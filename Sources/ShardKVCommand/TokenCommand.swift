@@ -7,10 +7,11 @@ struct TokenCommand: ParsableCommand {
         commandName: "token",
         abstract: "Make a token for a client, and list it in the servers' file.",
         discussion: """
-            Prints the token, which is kept nowhere else: the file gets its SHA-256. Servers that were started with \
-            --tokens FILE take a change within a second. A name has two tokens at most. So a token is changed without an \
-            outage: make another one, give it to the clients, and the one before goes when a third is made. One that others \
-            have seen goes at once when its line is removed.
+            Prints a new token, and adds its SHA-256 to the end of the file. Servers reload their --tokens FILE \
+            within a second.
+
+            A name has at most two tokens: a third one revokes the oldest. So clients can switch without an outage. \
+            To revoke a leaked token, delete its line.
 
             EXAMPLES
               shardkv token web --allow read,write --file tokens > web.token

@@ -133,7 +133,7 @@ extension ProcessTests {
             try await eventually("the view is without n2") { try await explain()["view"]?.contains("n2") == false }
             let troubled = try await explain()
             #expect(troubled["n2"] == nil, "\(troubled)")
-            #expect(troubled["n1"]?.hasSuffix("well") == true && troubled["n3"]?.hasSuffix("well") == true)
+            #expect(troubled["n1"]?.hasSuffix("healthy") == true && troubled["n3"]?.hasSuffix("healthy") == true)
         }
 
         @Test func badInputIsExplained() async throws {

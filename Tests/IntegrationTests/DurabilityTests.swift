@@ -32,7 +32,7 @@ extension ProcessTests {
             try await cluster.stopAll(SIGTERM)
             for node in cluster.nodes {
                 let check = try await shardkv("log", "check", cluster.dataPath(node))
-                #expect(check.exitCode == 0 && check.text.contains("whole, ended in order"), "\(check)")
+                #expect(check.exitCode == 0 && check.text.contains("intact, closed cleanly"), "\(check)")
             }
             for node in cluster.nodes { try cluster.start(node) }
             try await cluster.waitReady()

@@ -36,7 +36,7 @@ extension ProcessTests {
             let publish = ["shardmap", "publish", next, "--shardmap", cluster.mapPath]
             for (bad, reason) in [
                 (Array(good.prefix(2)), "--etcd-ca"), (Array(good.prefix(4)), "certificate"),
-                (options(trusts: foreign, shows: files), "authority"),
+                (options(trusts: foreign, shows: files), "unknown CA"),
                 (options(trusts: files, shows: foreign), "certificate"),
             ] {
                 let result = try await RunningProcess(publish + bad).finish()

@@ -100,7 +100,7 @@ extension ProcessTests {
             try await cluster.waitReady()
             for node in cluster.nodes { try await kill(node, of: cluster) }
             try start("n2")
-            try await expect(cluster, "shard 1: waiting for n1", "shardkv recover --shard 1 --without n1")
+            try await expect(cluster, "shard 1: waiting for n1", "shardkv recover --without n1")
         }
 
         @Test func aClockIsWrong() async throws {

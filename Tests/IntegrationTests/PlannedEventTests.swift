@@ -122,7 +122,7 @@ extension ProcessTests {
             let map = cluster.mapPath
             let removed = try await shardkv("shardmap", "remove", "n3", "--shardmap", map)
             #expect(removed.exitCode == 0, "\(removed.errors)")
-            #expect(removed.text.contains("the way back: shardkv shardmap publish \(map).before"), "\(removed.text)")
+            #expect(removed.text.contains("to undo: shardkv shardmap publish \(map).before"), "\(removed.text)")
             let back = try await shardkv("shardmap", "publish", "\(map).before", "--shardmap", map)
             #expect(back.exitCode == 0, "\(back.errors)")
             #expect(try await shardkv("shardmap", "show", map).text.contains("2      n2 n3"))

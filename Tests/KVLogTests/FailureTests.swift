@@ -70,9 +70,10 @@ import Testing
         write("old", 300)
         try log.checkpoint([Row("kept", "v", at: 1)])
         while log.tidy() {}
-        let used = disk.usedBytes
-        write("new", 70)
-        #expect(disk.usedBytes == used)
+        let sparesBefore = try disk.names().filter { $0.hasPrefix("spare") }
+        write("new", 120)
+        let sparesAfter = try disk.names().filter { $0.hasPrefix("spare") }
+        #expect(sparesBefore.count == 4 && Set(sparesAfter).isStrictSubset(of: sparesBefore))
         let loaded = try reload()
         #expect(Set(loaded.rows.keys) == ["kept", "new"] && loaded.faults.isEmpty)
     }

@@ -118,6 +118,6 @@ import Testing
     ])
     func otherAddressesAreRefused(text: String) {
         let error = #expect(throws: RegistryError.self) { try EtcdAddress(text) }
-        #expect(error?.message.hasPrefix("\(text) is no address of etcd; the form is etcd://HOST:PORT") == true)
+        #expect(error?.message.hasPrefix("\(text) is not an address of etcd; the form is etcd://HOST:PORT") == true)
     }
 }

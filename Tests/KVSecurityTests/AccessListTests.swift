@@ -28,7 +28,10 @@ struct AccessListTests {
             return "none"
         }
         #expect(fault("web read") == "line 2: 2 words, not 3: NAME PERMISSIONS SHA-256")
-        #expect(fault("web all \(token.digest)") == "line 2: the second word is not of read,write,administer")
+        #expect(
+            fault("web all \(token.digest)")
+                == "line 2: unknown permission in the second word: use read, write or administer"
+        )
         #expect(fault("web read \(token.text)") == "line 2: the third word is a token itself: write its SHA-256")
         #expect(fault("web read abc").hasPrefix("line 2: the third word is neither"))
         let three = (0..<3).map { _ in "web read \(AccessToken.random().digest)" }.joined(separator: "\n")

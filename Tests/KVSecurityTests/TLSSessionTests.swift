@@ -79,17 +79,17 @@ struct TLSSessionTests {
     @Test func foreignCertificatesAreRefused() throws {
         let foreign = try TestCertificates(["n1@127.0.0.1", "web"])
         let atClient = try TLSPair(client: client(), server: server(of: foreign)).shakeHands()
-        #expect(atClient.client == "its certificate is of an authority that this side does not know")
-        #expect(atClient.server == "it refuses this side's certificate: of an authority that it does not know")
+        #expect(atClient.client == "its certificate is from an unknown CA")
+        #expect(atClient.server == "it refuses this side's certificate: unknown CA")
         let atServer = try TLSPair(client: client(of: foreign), server: server()).shakeHands()
-        #expect(atServer.server == "its certificate is of an authority that this side does not know")
-        #expect(atServer.client == "it refuses this side's certificate: of an authority that it does not know")
+        #expect(atServer.server == "its certificate is from an unknown CA")
+        #expect(atServer.client == "it refuses this side's certificate: unknown CA")
     }
 
     @Test func aCertificateIsDemandedWhereItHasTo() throws {
         let outcome = try TLSPair(client: client(nil), server: server()).shakeHands()
         #expect(
-            outcome == TLSPair.Outcome(client: "it wants a certificate of this side", server: "it shows no certificate")
+            outcome == TLSPair.Outcome(client: "it requires a client certificate", server: "it shows no certificate")
         )
         let pair = try TLSPair(client: client(nil), server: server(needsCertificate: false))
         #expect(pair.shakeHands() == TLSPair.Outcome())

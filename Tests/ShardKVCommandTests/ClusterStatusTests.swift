@@ -106,13 +106,13 @@ import Testing
 
     @Test func whatAllNodesSayIsNamedOnce() {
         let lines = ClusterStatus.united([
-            ["shards 1, 4: waiting for n3: recover --shard SHARD --without n3", "the clock of n2 differs"],
-            ["shards 2, 4: waiting for n3: recover --shard SHARD --without n3"],
+            ["shards 1, 4: waiting for n3: recover --without n3", "the clock of n2 differs"],
+            ["shards 2, 4: waiting for n3: recover --without n3"],
             ["the clock of n2 differs", "the disk of n3 is full"],
         ])
         #expect(
             lines == [
-                "shards 1, 2, 4: waiting for n3: recover --shard 1 --without n3", "the clock of n2 differs",
+                "shards 1, 2, 4: waiting for n3: recover --without n3", "the clock of n2 differs",
                 "the disk of n3 is full",
             ]
         )

@@ -25,7 +25,7 @@ import Testing
         let text = report.text.split(separator: "\n")
         #expect(text[0] == "FILE   RECORDS  TOMBSTONES  BYTES")
         #expect(text[1].hasSuffix("3        1           4144"))
-        #expect(text[2] == "node n1 of cluster c1: whole, ended in order")
+        #expect(text[2] == "node n1 of cluster c1: intact, closed cleanly")
     }
 
     @Test func checkRefusesOtherDirectories() throws {

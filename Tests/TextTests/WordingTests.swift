@@ -8,7 +8,7 @@ struct WordingTests {
         ("marker", "tombstone"), ("quiescence", "epoch reclamation"), ("standing ?queue", "load shedder"),
         ("lone ?requests", "cross-connection batch"), ("waive", "recover"), ("keep ?alike", "anti-entropy"),
         ("whoever", "the client, the process, the operator"), ("whomever", "the client, the process, the operator"),
-        ("seed system", "nothing: say what is"),
+        ("seed system", "nothing: say what is"), ("is none that", "is not"), ("ended in order", "closed cleanly"),
     ]
     private static let longestLine = 120
 

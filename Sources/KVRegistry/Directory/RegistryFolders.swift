@@ -36,7 +36,7 @@ struct RegistryFolders {
         if let other = try Folder(path: path).names().first(where: { !all.contains($0) }) {
             throw RegistryError(
                 .unusable,
-                "\(path) is no registry, but holds \(other); name an empty or a new directory: --registry DIR"
+                "\(path) is not a registry, and holds \(other); name an empty or a new directory: --registry DIR"
             )
         }
         try makeFolder("\(path)/writes")

@@ -55,7 +55,7 @@ extension EtcdRegistry {
             return .refused(
                 RegistryError(
                     .unusable,
-                    "\(endpoint) is no etcd of version 3.4 or later: it answers \(path) with HTTP status \(status)"
+                    "\(endpoint) is not etcd 3.4 or later: it answers \(path) with HTTP status \(status)"
                 )
             )
         }

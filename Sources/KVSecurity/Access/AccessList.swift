@@ -70,7 +70,7 @@ package struct AccessList: Sendable, Hashable {
         func fault(_ what: String) -> Fault { Fault(description: "line \(number): \(what)") }
         guard words.count == 3 else { throw fault("\(words.count) words, not 3: NAME PERMISSIONS SHA-256") }
         guard let permissions = Permissions(words[1]) else {
-            throw fault("the second word is not of read,write,administer")
+            throw fault("unknown permission in the second word: use read, write or administer")
         }
         // Neither is told which word it was: it may be a token.
         if AccessToken(words[2]) != nil { throw fault("the third word is a token itself: write its SHA-256") }

@@ -24,8 +24,8 @@ extension TLSError {
         case 42, 43, 46: TLSError("it refuses this side's certificate")
         case 44: TLSError("it refuses this side's certificate: revoked")
         case 45: TLSError("it refuses this side's certificate: expired")
-        case 48: TLSError("it refuses this side's certificate: of an authority that it does not know")
-        case 116: TLSError("it wants a certificate of this side")
+        case 48: TLSError("it refuses this side's certificate: unknown CA")
+        case 116: TLSError("it requires a client certificate")
         case 40, 70, 71: TLSError("it has no protocol version or cipher in common with this side")
         default: TLSError("it ended TLS with alert \(number)")
         }

@@ -144,7 +144,7 @@ package struct TLSSession: ~Copyable {
         case (X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY, _), (X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT, _),
             (X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT, _), (X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, _),
             (X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE, _), (X509_V_ERR_CERT_SIGNATURE_FAILURE, _):
-            return TLSError("its certificate is of an authority that this side does not know")
+            return TLSError("its certificate is from an unknown CA")
         case (X509_V_OK, SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE): return TLSError("it shows no certificate")
         case (X509_V_OK, SSL_R_WRONG_VERSION_NUMBER), (X509_V_OK, SSL_R_HTTP_REQUEST):
             return TLSError("it does not speak TLS")

@@ -4,8 +4,7 @@ import KVWire
 /// What is wrong, in words, with the command that helps.
 ///
 /// All nodes say the same of one thing, so that the cluster's status names it once. A line about shards begins with
-/// their numbers, `shards 1, 4: …`: the status unites those of all nodes, and puts the first number in the place of
-/// `SHARD`.
+/// their numbers, `shards 1, 4: …`: the status unites those of all nodes.
 extension ReplicationCoordinator {
     /// Shards that lost their records at one time.
     struct Loss: Sendable {
@@ -67,9 +66,8 @@ extension ReplicationCoordinator {
             shards[awaited, default: []].append(replica.shard)
         }
         return shards.sorted { $0.value[0] < $1.value[0] }.map { names, numbers in
-            "\(Self.list(numbers)): waiting for \(names.listed), which alone \(names.count == 1 ? "has" : "have") all "
-                + "records: start \(names.listed), or give a copy up: "
-                + "shardkv recover --shard SHARD --without \(names[0])"
+            "\(Self.list(numbers)): waiting for \(names.listed), which may have writes that no other node has: "
+                + "start \(names.listed), or continue without the data: shardkv recover --without \(names[0])"
         }
     }
 

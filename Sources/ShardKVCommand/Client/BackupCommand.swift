@@ -11,8 +11,8 @@ struct BackupCommand: AsyncParsableCommand {
         commandName: "backup",
         abstract: "Copy all values of a running cluster into a directory.",
         discussion: """
-            Each shard is read from one of its nodes while the cluster goes on: what is written meanwhile may or may not be \
-            in the backup. The directory is made, and must not hold anything. shardkv log check reads it again.
+            Reads each shard from one of its nodes while the cluster runs, so it may miss concurrent writes. The \
+            directory must be new or empty. shardkv log check verifies a backup.
 
             EXAMPLES
               shardkv backup /backups/monday

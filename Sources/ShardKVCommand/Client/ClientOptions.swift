@@ -15,7 +15,7 @@ struct ClientOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Servers of the cluster instead of a file: the first that answers tells the shard map.",
+            "Fetch the shard map from one of these servers, instead of a file.",
             valueName: "host:port,…"
         )
     )
@@ -24,8 +24,8 @@ struct ClientOptions: ParsableArguments {
     @Option(
         parsing: .unconditional,
         help: """
-            How long a call may take, with its unit: 250ms, 1s, 2m. Without it 3s; outside of stress 10s for what reads \
-            values, and 1s more for each 8MiB of a value that is set.
+            How long a call may take: 250ms, 1s, 2m. (default: 3s, plus 1s for each 8MiB that is set; 10s for reads, \
+            except in shardkv stress)
             """
     )
     var timeout: Duration?

@@ -5,12 +5,12 @@ import ShardKV
 
 /// How a command proves who it is, and knows its servers.
 struct ClientSecurityOptions: ParsableArguments {
-    @Flag(help: "Speak TLS, with servers whose certificates are of an authority that this system knows.")
+    @Flag(help: "Use TLS, and trust this system's CAs.")
     var tls = false
 
     @Option(
         help: ArgumentHelp(
-            "Speak TLS, with servers whose certificates are of this authority; without it, SHARDKV_TLS_CA.",
+            "Use TLS, and trust this CA. (default: SHARDKV_TLS_CA)",
             valueName: "file"
         ),
         completion: .file()

@@ -58,7 +58,7 @@ extension ClusterStatus {
         }
         return order.map { rest in
             guard let numbers = shards[rest]?.sorted(), !numbers.isEmpty else { return rest }
-            return numbers.listedShards + rest.replacing(" SHARD ", with: " \(numbers[0]) ")
+            return numbers.listedShards + rest
         }
     }
 
@@ -91,7 +91,7 @@ extension ClusterStatus {
         let what =
             shards > 0
             ? ClusterProblem.silent(node, shards: shards)
-            : "\(node) does not answer, and has no shard: start it, or leave it out: shardkv shardmap remove \(node)"
+            : "\(node) does not answer, and has no shard: start it, or remove it: shardkv shardmap remove \(node)"
         return [what, "\(node): \(message)"]
     }
 

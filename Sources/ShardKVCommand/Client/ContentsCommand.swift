@@ -8,9 +8,9 @@ struct ContentsCommand: AsyncParsableCommand {
         abstract: "Print all keys and values of a shard.",
         usage: "shardkv contents <shard> [--shardmap <file> | --nodes <nodes>] [--timeout <timeout>] [--node <node>]",
         discussion: """
-            A record a line: key, value, and the TTL that is left in milliseconds, or none. Key and value are \
-            quoted as the shell reads them: with set in front, the lines are its input. The contents come from one of \
-            the shard's nodes, page by page: what is written meanwhile may or may not be there.
+            Prints one line for each record: key, value, and the remaining TTL in milliseconds, or none. With set in \
+            front, a line is input for shardkv shell. It reads one of the shard's nodes page by page, so it may miss \
+            concurrent writes.
 
             EXAMPLES
               shardkv contents 3

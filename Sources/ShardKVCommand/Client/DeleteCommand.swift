@@ -16,7 +16,7 @@ struct DeleteCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String
 
-    @Option(help: "Only if the value has this version, which get --show-version tells.")
+    @Option(help: "Only if the value has this version; see get --show-version.")
     var ifVersion: Entry.Version?
 
     @OptionGroup var durability: DurabilityOption

@@ -10,8 +10,8 @@ struct ExplainCommand: AsyncParsableCommand {
         commandName: "explain",
         abstract: "Show where a key lives and which node a read of it would ask.",
         discussion: """
-            The way from the key to its replicas, what each of them has of it, and how it answers: a replica is asked a few \
-            times, so that there is a latency to go by.
+            Shows the key's shard, its replicas, and the record that each one has. It asks each replica a few times \
+            to measure the latency.
 
             EXAMPLES
               shardkv explain greeting
@@ -75,13 +75,13 @@ struct ExplainCommand: AsyncParsableCommand {
         var text = """
             hash   0x\(String(repeating: "0", count: 8 - hash.count))\(hash)
             shard  \(explanation.shard) of \(map.numShards)
-            map    epoch \(explanation.mapEpoch): \(explanation.mapMembers.joined(separator: ", "))\n
+            map    \(explanation.mapMembers.joined(separator: ", "))\n
             """
         if let view = explanation.view {
             let members = view.members.map(\.node) + view.joining.map { "\($0.node) (joins)" }
             text += "view   \(view.number): \(members.joined(separator: ", ")); the first is the primary\n"
         } else {
-            text += "view   not told by a server: the map counts\n"
+            text += "view   unknown: no server has sent one\n"
         }
         var table = TextTable(header: ["REPLICA", "ADDRESS", "RECORD", "VERSION", "DEADLINE", "LATENCY", "STATE"])
         for replica in explanation.replicas {
@@ -91,7 +91,7 @@ struct ExplainCommand: AsyncParsableCommand {
                     + Self.cells(of: records[replica.node]) + [
                         replica.latencyMicroseconds == 0
                             ? "-" : "\((replica.latencyMicroseconds / 1000).fixed(decimals: 2))ms",
-                        replica.ejectedMilliseconds.map { "left out for \($0)ms" } ?? "well",
+                        replica.ejectedMilliseconds.map { "ejected for \($0)ms" } ?? "healthy",
                     ]
             )
         }
@@ -119,6 +119,6 @@ struct ExplainCommand: AsyncParsableCommand {
         let cost =
             "cost \((next.cost / 1000).fixed(decimals: 2)) = latency in ms × (1 + \(next.inFlight) under way + load \(next.load))"
         return "the cheaper of two random replicas, \(cost)"
-            + (left.isEmpty ? "" : "; \(left.joined(separator: ", ")) is left out")
+            + (left.isEmpty ? "" : "; \(left.joined(separator: ", ")) is ejected")
     }
 }

@@ -26,7 +26,7 @@ struct GetCommand: AsyncParsableCommand {
     @Flag(help: "Also print the version, as a line on standard error: 'version …'; see set --if-version.")
     var showVersion = false
 
-    @Flag(help: "The first replica's own record will do, though it may be out of date.")
+    @Flag(help: "Accept a replica's own record, even if it is out of date.")
     var stale = false
 
     @OptionGroup var level: ReadLevelOption

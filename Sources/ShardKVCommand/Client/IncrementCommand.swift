@@ -11,7 +11,7 @@ struct IncrementCommand: AsyncParsableCommand {
             [--node <node>]
             """,
         discussion: """
-            A key without a value counts as 0. Of several that count at the same time, none is lost.
+            A key without a value counts as 0. Concurrent increments all count.
 
             EXAMPLES
               shardkv incr visits
@@ -29,7 +29,7 @@ struct IncrementCommand: AsyncParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: "How long a new number lives: 250ms, 60s, 2h. One that is there keeps its time."
+        help: "The TTL of a new number: 250ms, 60s, 2h. An existing number keeps its TTL."
     )
     var ttl: Duration?
 

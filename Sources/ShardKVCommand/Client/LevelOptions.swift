@@ -23,8 +23,8 @@ struct DurabilityOption: ParsableArguments {
         name: .customLong("durability"),
         help: ArgumentHelp(
             """
-            What a write needs of the disks of all replicas: "memory" = nothing; "logged" = to be there within a \
-            second; "durable" = to be there before it returns. Without it, the servers' level.
+            When a write must be on the disks of all replicas: "memory" = never; "logged" = within a second; \
+            "durable" = before it returns. (default: the servers' level)
             """,
             valueName: "level"
         )

@@ -32,7 +32,9 @@ struct RecordArchive {
 
     /// One of `count` parts of all keys.
     /// - Parameter allowsDamage: a directory that lacks records is a warning, not an error.
-    func read(part: Int, of count: Int, allowsDamage: Bool) throws(CommandFailure) -> [Record] {
+    func read(part: Int, of count: Int, allowsDamage: Bool) throws(CommandFailure) -> (
+        live: [Record], expiredCount: Int
+    ) {
         let now = SteadyClock.wallMilliseconds
         let pool = MemoryPool(limitBytes: 0, hashSeed: .random(in: .min ... .max))
         let store = ShardStore(pool: pool, stripeCount: 8, bucketCount: 16)
@@ -63,9 +65,12 @@ struct RecordArchive {
         }
         for fault in faults where part == 0 { StandardStream.note("warning: \(fault)") }
         var records: [Record] = []
-        _ = store.scan(from: .start, maxBytes: .max, withTombstones: false, now: now) {
+        var expiredCount = 0
+        _ = store.scan(from: .start, maxBytes: .max, withTombstones: true, now: now) {
+            if $0.kind == .expired { expiredCount += 1 }
+            guard $0.kind == .live else { return }
             records.append(Record(key: Array($0.key), value: Array($0.value), deadline: $0.expiresAt))
         }
-        return records
+        return (records, expiredCount)
     }
 }

@@ -12,9 +12,10 @@ struct RecoverCommand: AsyncParsableCommand {
         commandName: "recover",
         abstract: "Let a shard go on without a node that will not come back.",
         discussion: """
-            A shard waits for a node that may have records which nobody else has. Where that node is gone for good, this ends the \
-            wait. The command tells first what is lost, and asks. It needs a token that lets it administer, or to read the servers' \
-            registry: run it on their machine as their user, or give the --registry that they have.
+            A shard waits for a node that may have records which no other node has. If that node is lost for good, \
+            this command ends the wait. It first prints what will be lost, and asks. It needs the permission \
+            administer, or access to the registry: run it as the servers' user on their machine, or add their \
+            --registry.
 
             EXAMPLES
               shardkv status                             # tells which shard waits, and for which node
@@ -26,7 +27,7 @@ struct RecoverCommand: AsyncParsableCommand {
     @Option(help: "The shard's number. (default: all shards that wait for the node)")
     var shard: Int?
 
-    @Option(help: "The node that will not come back with what it had.")
+    @Option(help: "The node whose data is lost.")
     var without: String
 
     @Flag(help: "Do not ask.")

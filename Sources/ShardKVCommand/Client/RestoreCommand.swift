@@ -8,10 +8,9 @@ struct RestoreCommand: AsyncParsableCommand {
         commandName: "restore",
         abstract: "Set all values of backups, or of stopped nodes' data directories, in a running cluster.",
         discussion: """
-            The cluster may have any number of nodes and shards. Of a key that is in several directories the newest value \
-            counts. A directory that is over a minute older than the others may bring deleted keys back. \
-            Times to live end when they would have ended. Values that the cluster has \
-            under the same keys are overwritten, unless --if-absent is given.
+            The cluster may have any number of nodes and shards. If several directories have a key, the newest value \
+            wins. A directory that is over a minute older than the others may bring deleted keys back. Values keep \
+            their deadlines. Existing keys are overwritten, unless you add --if-absent.
 
             EXAMPLES
               shardkv restore /backups/monday
@@ -42,9 +41,9 @@ struct RestoreCommand: AsyncParsableCommand {
             var count = (set: 0, left: 0)
             let partCount = archive.bytes / Self.partBytes + 1
             for part in 0..<partCount {
-                let records = try archive.read(part: part, of: partCount, allowsDamage: allowDamage)
+                let (records, expiredCount) = try archive.read(part: part, of: partCount, allowsDamage: allowDamage)
                 let setCount = try await set(records, client)
-                count = (count.set + setCount, count.left + records.count - setCount)
+                count = (count.set + setCount, count.left + expiredCount + records.count - setCount)
             }
             return count
         }

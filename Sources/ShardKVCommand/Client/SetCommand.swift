@@ -42,7 +42,7 @@ struct SetCommand: AsyncParsableCommand {
     @Flag(help: "Only if the key has no value.")
     var ifAbsent = false
 
-    @Option(help: "Only if the value has this version, which get --show-version tells.")
+    @Option(help: "Only if the value has this version; see get --show-version.")
     var ifVersion: Entry.Version?
 
     @Flag(help: "Print the new version, as a line on standard error: 'version …'.")

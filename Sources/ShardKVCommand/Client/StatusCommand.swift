@@ -7,9 +7,9 @@ struct StatusCommand: AsyncParsableCommand {
         commandName: "status",
         abstract: "Show what is wrong with the cluster, and what each node holds and does.",
         discussion: """
-            First what is wrong, the worst first, each with the command that helps; or `ready`: every shard is served by all its \
-            nodes, and nothing is wrong. Then a node a line: the shards that it serves, their keys, its memory, the epoch of its \
-            shard map, and the shards that move. Exit code 0 if every node answers, otherwise 2.
+            Prints the problems, the worst first, each with the command that helps; or `ready`, if all nodes serve \
+            all their shards and nothing is wrong. Then it prints one line for each node: shards, keys, memory, the \
+            epoch of its shard map, and the shards that move. Exit code 0 if every node answers, otherwise 2.
 
             EXAMPLES
               shardkv status

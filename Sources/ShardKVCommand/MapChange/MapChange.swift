@@ -37,7 +37,7 @@ struct MapChange: ParsableArguments {
             let destination = try await MapDestination.open(path: path, registry: registry, current)
             let before = "\(path.isEmpty ? "shardmap.json" : path).before"
             try FollowedFile.replace(before, with: current.renumbered(after: last).json(), mode: 0o644)
-            let back = "the way back: shardkv shardmap publish \(before)"
+            let back = "to undo: shardkv shardmap publish \(before)"
             do throws(CommandFailure) {
                 for step in steps {
                     try await destination.write(step)

@@ -4,7 +4,7 @@ import KVSharding
 extension ShardMapCommand {
     struct Publish: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Put a shard map in force, and wait until the cluster is ready with it.",
+            abstract: "Activate a shard map, and wait until the cluster is ready with it.",
             discussion: """
                 Checks the map, and replaces the file that the servers follow (--shardmap).
 
@@ -24,7 +24,7 @@ extension ShardMapCommand {
 
     struct Replace: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Give all shards of a node to a new one, and leave the old one out.",
+            abstract: "Move all shards of a node to a new one, and remove the old one.",
             discussion: """
                 Start the new node while the command waits for it; stop the old one afterwards. \
                 If the old one is dead and alone had a shard, that shard waits for shardkv recover.
@@ -69,7 +69,7 @@ extension ShardMapCommand {
 
     struct Remove: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Give the shards of a node to the others, and leave it out.",
+            abstract: "Move the shards of a node to the others, and remove it.",
             discussion: """
                 Stop the node afterwards. A shard that all other nodes have already has a replica less.
 

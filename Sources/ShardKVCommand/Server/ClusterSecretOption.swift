@@ -10,8 +10,8 @@ struct ClusterSecretOption: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            The secret by which servers know each other, the same for all from the cluster's first start on. \
-            (default: a random one, in the registry)
+            A file with the secret by which servers authenticate each other. All nodes need the same one, from the \
+            cluster's first start. (default: a random secret in the registry)
             """,
             valueName: "file"
         ),

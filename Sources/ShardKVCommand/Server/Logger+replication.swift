@@ -30,7 +30,8 @@ extension Logger {
             notice("shard \(shard): copying from \(source) failed: \(failure.message)")
         case .registryFailed(let message): error("the registry fails, so no view changes: \(message)")
         case .registryBack: notice("the registry works again")
-        case .diskFails(let reason): error("not all records get to the disk, the node goes on in memory: \(reason)")
+        case .diskFails(let reason):
+            error("some records do not reach the disk; the node continues in memory: \(reason)")
         case .diskWell: notice("the disk has all records again")
         }
     }

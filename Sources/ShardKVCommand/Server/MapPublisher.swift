@@ -66,7 +66,7 @@ actor MapPublisher {
             return .refused("epoch \(number) is not above \(inForce), the epoch of the map in force: raise it")
         }
         if !isChange && wasInForce && map.epoch == nil {
-            return .isOld("it was in force earlier; change the file while a server follows it to go back to it")
+            return .isOld("it is an earlier map; to return to it, run shardkv shardmap publish")
         }
         let faults = ShardMap.checkSuccession(of: current, by: map)
         return faults.isEmpty ? nil : .refused(ShardMapError(faults: faults).summary)

@@ -19,7 +19,7 @@ struct RegistryOptions: ParsableArguments {
     )
     var location: String?
 
-    @Option(help: .init("Speak TLS to etcd, and trust this authority.", valueName: "file"), completion: .file())
+    @Option(help: .init("Use TLS to etcd, and trust this CA.", valueName: "file"), completion: .file())
     var etcdCa: String?
 
     @Option(help: .init("The certificate to show to etcd.", valueName: "file"), completion: .file())

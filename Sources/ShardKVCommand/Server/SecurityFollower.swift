@@ -58,8 +58,8 @@ final class SecurityFollower: Sendable {
     private var expiry: String? {
         guard let expiresAt = credentials?.context.expiresAtSeconds else { return nil }
         let left = expiresAt - Int(SteadyClock.wallMilliseconds / 1000)
-        if left <= 0 { return "the certificate has expired: put a new one in its place" }
+        if left <= 0 { return "the certificate has expired: renew it" }
         return left < Self.warningSeconds
-            ? "the certificate expires in \(left / 86_400) days: put a new one in its place" : nil
+            ? "the certificate expires in \(left / 86_400) days: renew it" : nil
     }
 }

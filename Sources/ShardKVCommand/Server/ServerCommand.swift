@@ -12,9 +12,9 @@ struct ServerCommand: AsyncParsableCommand {
         commandName: "server",
         abstract: "Run one node of a cluster.",
         discussion: """
-            Serves the shards that the shard map gives to the node, and follows the map's file: shards that come are copied \
-            from the nodes that have them, shards that go are kept until the others have them. \
-            SIGTERM or SIGINT hands the shards over and ends the server.
+            Serves the shards that the shard map assigns to the node, and reloads the map when its file changes. The \
+            node copies new shards from other nodes, and keeps old shards until their new nodes have them. SIGTERM or \
+            SIGINT hands the shards over and ends the server.
 
             EXAMPLES
               shardkv server --shardmap shardmaps/test-3-node.json --node n1
@@ -22,7 +22,7 @@ struct ServerCommand: AsyncParsableCommand {
             """
     )
 
-    @Option(help: "The shard map's file, which is followed.", completion: .file(extensions: ["json"]))
+    @Option(help: "The shard map's file. It is reloaded when it changes.", completion: .file(extensions: ["json"]))
     var shardmap: String
 
     @Option(help: "This node's name in the shard map.")
@@ -37,23 +37,23 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: """
-            How long requests may wait in a server that stays behind; those that have, or for a quarter of their own \
-            timeout, are refused as overloaded. 0 = none.
+            An overloaded server refuses requests that have waited this long, or a quarter of their timeout; 0 = \
+            never.
             """
     )
     var maxWait: Duration = .milliseconds(100)
 
     @Option(
         parsing: .unconditional,
-        help: "What records and connections may take, all together: beyond it Sets are refused; 0 = no limit."
+        help: "The memory for records and connections together. Beyond it Sets are refused; 0 = no limit."
     )
     var maxMemory = ByteSize(bytes: 0)
 
     @Option(
         parsing: .unconditional,
         help: """
-            The part of --max-memory for requests that have arrived in part and for answers that are not read; beyond it \
-            the connection that holds most ends. (default: an eighth, but room for the largest request; 512MiB without a \
+            The part of --max-memory for incomplete requests and unread answers. Beyond it the server closes the \
+            connection that holds most. (default: an eighth, but room for the largest request; 512MiB without a \
             limit)
             """
     )
@@ -70,7 +70,7 @@ struct ServerCommand: AsyncParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: "A client that sends a request or reads an answer more slowly is disconnected, in bytes a second."
+        help: "In bytes a second. A client that sends or reads more slowly is disconnected."
     )
     var minClientRate = ByteSize(bytes: ServerConfiguration.defaultLeastBytesPerSecond)
 
@@ -93,7 +93,7 @@ struct ServerCommand: AsyncParsableCommand {
 
     @Option(
         help:
-            "Keep the records in this directory too, so that they outlive the process and a power cut. One for each node."
+            "Also keep the records in this directory, so that they survive a restart. One for each node."
     )
     var dataDir: String?
 

@@ -21,7 +21,7 @@ struct ServerSecurityOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Listen here instead of at the node's address in the shard map; none = only with TLS.",
+            "Listen here instead of at the node's address in the shard map; none = only at --tls-listen.",
             valueName: "host:port"
         )
     )
@@ -30,8 +30,8 @@ struct ServerSecurityOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            This server's certificate. With it the node's address in the shard map speaks TLS, to clients and other servers, and \
-            nothing else, unless --tls-listen names another place for that.
+            This server's certificate. The node's address then requires TLS, from clients and servers, unless you add \
+            --tls-listen.
             """,
             valueName: "file"
         ),
@@ -48,8 +48,8 @@ struct ServerSecurityOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            The authority of the other servers' and the clients' certificates. Clients must show one, or where there is --tokens \
-            a token.
+            The CA of the other servers and the clients. Clients need a certificate from it or, with --tokens, a \
+            token.
             """,
             valueName: "file"
         ),
@@ -64,22 +64,25 @@ struct ServerSecurityOptions: ParsableArguments {
 
     @Option(
         help: """
-            require = connections without TLS are refused; allow and prefer = they are taken too, and with allow this server \
-            makes none but them: for a running cluster that goes over to TLS.
+            For moving a running cluster to TLS. allow = accept both, connect without TLS; prefer = accept both, \
+            connect with TLS; require = TLS only.
             """
     )
     var tlsMode = TLSMode.require
 
     @Option(
         help: ArgumentHelp(
-            "Speak TLS here, and go on without it at the node's address.",
+            "Serve TLS here, and plain connections at the node's address.",
             valueName: "host:port"
         )
     )
     var tlsListen: ListenAddress?
 
     @Option(
-        help: ArgumentHelp("Who may do what: see shardkv token. The file is followed.", valueName: "file"),
+        help: ArgumentHelp(
+            "The file of tokens and permissions; see shardkv token. It is reloaded when it changes.",
+            valueName: "file"
+        ),
         completion: .file()
     )
     var tokens: String?

@@ -118,12 +118,12 @@ struct ServerTLSTests {
         )
         #expect(
             await failure(try client(server, certificate: "web", of: foreign))
-                == place + "it refuses this side's certificate: of an authority that it does not know"
+                == place + "it refuses this side's certificate: unknown CA"
         )
-        #expect(await failure(try client(server)) == place + "it wants a certificate of this side")
+        #expect(await failure(try client(server)) == place + "it requires a client certificate")
         #expect(
             await failure(try client(server, certificate: "web", authority: foreign.authority))
-                == place + "its certificate is of an authority that this side does not know"
+                == place + "its certificate is from an unknown CA"
         )
         #expect(
             await failure(try client(server, certificate: "web", serverName: .fixed("n2")))
