@@ -11,6 +11,9 @@ final class Call {
     /// Each message has this many bytes before it: whether it is compressed, and its length.
     static let prefixBytes = 5
 
+    /// What a call costs beside its messages, here and in nghttp2.
+    private static let ownBytes = 768
+
     let stream: Int32
     var endpoint: Endpoint?
     /// Of its request's headers, as HTTP/2 counts them.
@@ -33,6 +36,8 @@ final class Call {
     var isWaitingForOutput = false
     /// It has left this node: what comes back is final.
     var isRouted = false
+    /// What the handler holds for its late answer, and for those of its batch.
+    var lateBytes = 0
     /// It is told each change of the server's health.
     var isWatching = false
     /// Tells who works for the call that nobody waits any more.
@@ -45,7 +50,7 @@ final class Call {
         self.deadline = deadline
     }
 
-    var heldBytes: Int { input.capacity + output.capacity }
+    var heldBytes: Int { Self.ownBytes + input.capacity + output.capacity }
 
     /// What the prefix of the next message says of its length; nil = it is not there yet.
     var nextMessageBytes: Int? {

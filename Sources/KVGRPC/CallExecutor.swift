@@ -45,6 +45,7 @@ final class CallExecutor {
             let answered = handler.handle(batch, now: now, outputLimit: Self.outputLimit, output: responses)
             for call in connection.ready[next..<next + answered] { call.isReady = false }
             next += answered
+            connection.setLateBytes(handler.lateBytes, of: connection.ready[next - 1])
             deliver(responses.bytes, to: connection, now: now)
             responses.clear()
         }
@@ -61,6 +62,7 @@ final class CallExecutor {
             start = end
             // Its caller may have left.
             guard let call = connection.calls[Int32(bitPattern: header.requestID)] else { continue }
+            connection.setLateBytes(0, of: call)
             if header.code == 0 {
                 connection.respond(call, payload, isLast: true)
             } else {
@@ -145,6 +147,7 @@ final class CallExecutor {
     /// Answers the questions that have arrived whole.
     private func reflect(_ call: Call, _ connection: HTTP2Connection) {
         while let message = call.nextMessage {
+            guard connection.outputBytes < Self.outputLimit else { return connection.makeReady(call) }
             let answer = Reflection.answer(Array(message))
             connection.consume(call, Call.prefixBytes + message.count)
             answer.withUnsafeBytes { connection.respond(call, $0, isLast: false) }

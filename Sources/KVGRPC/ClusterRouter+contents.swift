@@ -25,11 +25,9 @@ extension ClusterRouter {
         _ timeoutMilliseconds: UInt64
     ) async throws(RPCError) -> GetShardContentsResponse {
         var request = request
-        let nodes: [String]
-        if request.pageToken.isEmpty {
-            nodes = try await members(of: request.shard, timeoutMilliseconds)
-        } else {
-            guard let (node, token) = Self.split(request.pageToken) else {
+        var nodes = try await members(of: request.shard, timeoutMilliseconds)
+        if !request.pageToken.isEmpty {
+            guard let (node, token) = Self.split(request.pageToken), client.cluster.shardMap?.nodes[node] != nil else {
                 throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page")
             }
             (nodes, request.pageToken) = ([node], token)

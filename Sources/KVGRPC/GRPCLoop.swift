@@ -146,7 +146,7 @@ final class GRPCLoop {
         close(client)
     }
 
-    /// Books what the client's calls hold now. Above the budget, the clients that hold most end first.
+    /// Books what the client's calls hold now. Above the budget strangers end first, then the clients that hold most.
     /// - Returns: false = that is this one.
     private func charge(_ client: Client) -> Bool {
         let change = client.heldBytes - client.chargedBytes
@@ -154,9 +154,12 @@ final class GRPCLoop {
         client.chargedBytes += change
         gauges.heldBytes.add(change, ordering: .relaxed)
         while change > 0, gauges.heldBytes.load(ordering: .relaxed) > configuration.budgetBytes {
-            guard let largest = clients.values.max(by: { $0.chargedBytes < $1.chargedBytes }),
-                largest.chargedBytes > client.chargedBytes
-            else { return false }
+            let rank = { (client: Client) in
+                (client.http2.isTrusted ? 0 : min(1, client.chargedBytes), client.chargedBytes)
+            }
+            guard let largest = clients.values.max(by: { rank($0) < rank($1) }), rank(largest) > rank(client) else {
+                return false
+            }
             refuse(largest)
         }
         return true
@@ -229,8 +232,9 @@ final class GRPCLoop {
             }
             return
         }
-        if callGuard != nil, gauges.connectionCount.load(ordering: .relaxed) >= configuration.maxConnections {
-            // The oldest client without a token makes room.
+        let knowsStrangers = callGuard != nil || configuration.listener.credentials != nil
+        if knowsStrangers, gauges.connectionCount.load(ordering: .relaxed) >= configuration.maxConnections {
+            // The oldest client that was allowed no call makes room.
             let strangers = clients.values.filter { !$0.http2.isTrusted }
             if let oldest = strangers.min(by: { $0.http2.number < $1.http2.number }) { close(oldest) }
         }

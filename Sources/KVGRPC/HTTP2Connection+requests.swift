@@ -38,6 +38,7 @@ extension HTTP2Connection {
     func began(_ stream: Int32) {
         let call = Call(stream: stream, deadline: now + GRPCTimeout.defaultMilliseconds)
         calls[stream] = call
+        heldBytes += call.heldBytes
         opening = call
         token = nil
     }
@@ -119,7 +120,7 @@ extension HTTP2Connection {
         if call.ending == nil { makeReady(call) }
     }
 
-    private func makeReady(_ call: Call) {
+    func makeReady(_ call: Call) {
         if call.isReady { return }
         call.isReady = true
         ready.append(call)

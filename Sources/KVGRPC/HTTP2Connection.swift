@@ -26,9 +26,9 @@ final class HTTP2Connection {
     var calls: [Int32: Call] = [:]
     /// Calls with something to execute, in the order in which it came.
     var ready: [Call] = []
-    /// The memory of all calls' messages.
+    /// The memory of all calls.
     var heldBytes = 0
-    /// Messages that have yet to leave.
+    /// Messages that have yet to leave, and late answers.
     var outputBytes = 0
     /// The call whose headers are arriving.
     var opening: Call?
@@ -108,9 +108,17 @@ final class HTTP2Connection {
         heldBytes += call.heldBytes - held
     }
 
+    /// Books what the handler holds for a call, in place of what it held before.
+    func setLateBytes(_ bytes: Int, of call: Call) {
+        let change = bytes - exchange(&call.lateBytes, with: bytes)
+        heldBytes += change
+        outputBytes += change
+    }
+
     /// The call is gone: nobody waits for what is done for it.
     func closed(_ stream: Int32) {
         guard let call = calls.removeValue(forKey: stream) else { return }
+        setLateBytes(0, of: call)
         heldBytes -= call.heldBytes
         outputBytes -= call.output.count
         call.output.clear()

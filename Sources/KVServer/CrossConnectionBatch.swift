@@ -98,7 +98,7 @@ extension ServerLoop {
                 if !connection.pointee.input.isEmpty { connection.pointee.input.clear() }
                 if output.count == 0 {
                     connection.pointee.protocolState.owedCount += 1
-                    owe(connection, answers: 1, requestBytes: crossConnectionBatch[index].bytes.count)
+                    owe(connection, answers: 1, bytes: crossConnectionBatch[index].bytes.count + handler.lateBytes)
                     return finishOwing(connection)
                 }
                 finish(connection)

@@ -106,7 +106,10 @@ extension ServerLoop {
             output: output
         )
         let answers = connection.pointee.protocolState.owedCount - owedCount
-        if answers > 0 { owe(connection, answers: answers, requestBytes: progress.consumed) }
+        if answers > 0 {
+            let lateBytes = exchange(&connection.pointee.protocolState.lateBytes, with: 0)
+            owe(connection, answers: answers, bytes: progress.consumed + lateBytes)
+        }
         return progress
     }
 

@@ -25,8 +25,9 @@ extension ServerLoop {
     private static let owedRequestBytes = 512
 
     /// Requests were taken whose answers come later.
-    func owe(_ connection: Connection.Pointer, answers: Int, requestBytes: Int) {
-        connection.pointee.owedBytes += requestBytes + answers * Self.owedRequestBytes
+    /// - Parameter bytes: of the requests, and of the records that they hold.
+    func owe(_ connection: Connection.Pointer, answers: Int, bytes: Int) {
+        connection.pointee.owedBytes += bytes + answers * Self.owedRequestBytes
     }
 
     /// `finish` where the client may be owed so much that it counts.

@@ -40,10 +40,7 @@ extension ServerLoop {
             if decrypted > 0 { return decrypted }
             return tls.session.isClosed ? 0 : Self.nothing
         } catch {
-            if workspace.isWorthWarning(error, at: clock.monotonic) {
-                let peer = BoundAddress(ofPeer: connection.pointee.socket)?.description ?? "a client"
-                logger.warning("no TLS with \(peer): \(error)")
-            }
+            warn(of: error, connection)
             end(connection, saying: workspace.output.bytes)
             return Self.nothing
         }
@@ -76,7 +73,14 @@ extension ServerLoop {
         return false
     }
 
+    private func warn(of error: TLSError, _ connection: Connection.Pointer) {
+        guard workspace.isWorthWarning(error, at: clock.monotonic) else { return }
+        let peer = BoundAddress(ofPeer: connection.pointee.socket)?.description ?? "a client"
+        logger.warning("no TLS with \(peer): \(error)")
+    }
+
     private mutating func refusePlain(_ connection: Connection.Pointer) -> Int {
+        warn(of: .notTLS, connection)
         let error = RPCError(
             .invalidArgument,
             "the server speaks TLS at this port: give the client the CA of its certificate",

@@ -48,6 +48,8 @@ package final class Node: Sendable {
     let pacer: Mutex<CopyPacer>
     /// What is on its way to other replicas.
     let spreadingBytes = Atomic(0)
+    /// Of the writes that it is forwarding.
+    let carriedBytes = Atomic(0)
     let spreading = Mutex(Spreading())
     /// For writes that are carried to another node.
     let stamper: Mutex<VersionStamper>

@@ -6,6 +6,8 @@ struct SegmentSweep {
     let now: UInt64
     /// Tombstones born before this are dropped.
     let dropBefore: UInt64
+    /// And only those whose version is at most this, in milliseconds.
+    let newestDropped: UInt64
     /// See `ShardStore.sweep`.
     let patienceMilliseconds: UInt64
     /// The part ends once this much was done.
@@ -188,8 +190,7 @@ struct SegmentSweep {
         // deadline.
         guard header.kind == .expired || header.kind == .deleted && !header.isPending, entry.birth < dropBefore
         else { return false }
-        // One from the future stays until its time has come: `droppedTime` binds all keys of the shard.
-        guard header.version.milliseconds <= now else { return false }
+        guard header.version.milliseconds <= newestDropped else { return false }
         droppedTime = max(droppedTime, header.version.time)
         stripe.count(entry.header.pointee, by: -1)
         segment.remove(at: index, keyHash: stripe.keyHash)

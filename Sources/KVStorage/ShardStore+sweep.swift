@@ -1,3 +1,4 @@
+import KVCore
 import Synchronization
 
 /// What one call of `ShardStore.sweep` did.
@@ -47,6 +48,7 @@ extension ShardStore {
             var sweep = SegmentSweep(
                 now: now,
                 dropBefore: dropBefore,
+                newestDropped: newestDropped(now: now),
                 patienceMilliseconds: patienceMilliseconds,
                 budget: budget,
                 position: position
@@ -55,5 +57,13 @@ extension ShardStore {
             position = sweep.position
             return sweep.result
         }
+    }
+
+    /// A tombstone from the future stays until its time has come: `droppedTime` binds all keys of the shard, and would
+    /// cost each new key a second round trip. But that is better than a memory that stays full.
+    private func newestDropped(now: UInt64) -> UInt64 {
+        let limit = pool.limitBytes
+        if limit > 0, pool.allocatedBytes > limit - limit / 16 { return .max }
+        return max(now, Version(time: droppedTime, writer: 0).milliseconds + 1)
     }
 }

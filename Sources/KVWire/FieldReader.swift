@@ -31,7 +31,7 @@ struct FieldReader {
     mutating func bytes(_ field: UInt8) -> UnsafeRawBufferPointer {
         let empty = UnsafeRawBufferPointer(start: nil, count: 0)
         guard isNext(field, WireType.lengthDelimited) else { return empty }
-        // A length of more than four bytes is none that a frame can hold.
+        // No frame can hold a length of more than four bytes.
         guard let (length, start) = varint(at: next + 1), start - next <= 5, length <= UInt64(end - start) else {
             return empty
         }

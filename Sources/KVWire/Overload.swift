@@ -9,7 +9,7 @@ package enum Overload {
     /// Long enough for what waits to be answered.
     private static let retryAfterMilliseconds: UInt16 = 20
 
-    private static let error = RPCError(
+    package static let error = RPCError(
         .resourceExhausted,
         "the server has more requests than it can answer in time",
         reason: .overloaded,

@@ -103,6 +103,10 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// How many requests it has taken whose answers come through `LateAnswers`, in all.
     var lateCount: Int { get }
 
+    /// The stored bytes that the late answers of the last batch hold or wait for; in `handleEach`, of the last request.
+    /// They count as output does, because a small request may stand for a large value.
+    var lateBytes: Int { get }
+
     /// Begins to answer a request that may take long. The payload holds for the call.
     /// - Returns: what writes the RESPONSE; nil = it is in `output`.
     func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)?
@@ -143,6 +147,7 @@ package protocol LongAnswer: AnyObject {
 
 extension RequestHandler {
     package var lateCount: Int { 0 }
+    package var lateBytes: Int { 0 }
     package func beginPass() {}
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }

@@ -36,6 +36,8 @@ package struct ServerConnection: ~Copyable {
     package var refusedTimeout: UInt32 = 0
     /// Requests whose answers come later. The owner takes off those that have come.
     package var owedCount = 0
+    /// `RequestHandler.lateBytes` of its batches, until the owner has booked them.
+    package var lateBytes = 0
     /// Among all connections of the server.
     package let number: UInt64
     private var phase = Phase.preface
@@ -245,7 +247,11 @@ package struct ServerConnection: ~Copyable {
             )
             precondition(answered > 0 && answered <= count, "a handler answers at least one request of a batch")
             requestsLeft -= answered
-            owedCount += handler.lateCount - lateCount
+            if handler.lateCount > lateCount {
+                owedCount += handler.lateCount - lateCount
+                lateBytes += handler.lateBytes
+                if lateBytes >= outputLimit { requestsLeft = 0 }
+            }
             if answered < count {
                 let last = requests[answered - 1].payload
                 progress.bytesNeeded = 0

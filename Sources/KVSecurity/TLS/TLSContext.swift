@@ -98,6 +98,9 @@ package final class TLSContext: Sendable {
         if result != 1 { throw TLSError("\(what) cannot be used: \(TLSError.takeReason().text)") }
     }
 
+    /// A trusted certificate then counts even without its issuer's.
+    func trustLeaves() { X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(pointer), UInt(X509_V_FLAG_PARTIAL_CHAIN)) }
+
     /// The last second of this side's certificate, since 1970; nil = it has none.
     package var expiresAtSeconds: Int? {
         guard let certificate = SSL_CTX_get0_certificate(pointer) else { return nil }

@@ -17,17 +17,24 @@ package final class TLSCredentials: Sendable {
         /// The last state of the files that could not be used; they may be in the middle of a change.
         var refused: [FileIdentity?]?
         var isReported = false
+        /// Other servers would accept the loaded certificate.
+        var isAccepted: Bool
     }
 
     private let files: TLSFiles
     private let role: TLSContext.Role
+    private let node: String?
     private let state: Mutex<State>
 
-    package init(_ files: TLSFiles, role: TLSContext.Role) throws(TLSError) {
+    /// - Parameter node: a server's name. A certificate that other servers accept for it is then not replaced by one
+    ///   that they would refuse.
+    package init(_ files: TLSFiles, role: TLSContext.Role, node: String? = nil) throws(TLSError) {
+        self.node = node
         self.files = files
         self.role = role
         let identities = Self.identities(files)
-        state = Mutex(State(context: try TLSContext(files, role: role), loaded: identities))
+        let context = try TLSContext(files, role: role)
+        state = Mutex(State(context: context, loaded: identities, isAccepted: Self.refusal(of: files, as: node) == nil))
     }
 
     /// For new connections.
@@ -42,18 +49,42 @@ package final class TLSCredentials: Sendable {
                 state.refused = nil
                 return .none
             }
-            if identities == state.refused && state.isReported { return .none }
             do throws(TLSError) {
-                state.context = try TLSContext(files, role: role)
+                let context = try TLSContext(files, role: role)
+                // Asked again at each look: a certificate may not be valid yet.
+                let refusal = Self.refusal(of: files, as: node)
+                if let refusal, state.isAccepted { throw refusal }
+                state.context = context
+                state.isAccepted = refusal == nil
                 state.loaded = identities
                 state.refused = nil
                 return .loaded
             } catch {
+                if identities == state.refused && state.isReported { return .none }
                 state.isReported = identities == state.refused
                 state.refused = identities
                 return state.isReported ? .refused(error) : .none
             }
         }
+    }
+
+    /// Tries a handshake with itself, as another server would. Without a CA, it trusts the certificate itself.
+    private static func refusal(of files: TLSFiles, as node: String?) -> TLSError? {
+        guard let node else { return nil }
+        do throws(TLSError) {
+            let own = TLSFiles(certificate: files.certificate, key: files.key)
+            let trusting = try TLSContext(TLSFiles(authorities: files.authorities ?? files.certificate), role: .client)
+            if files.authorities == nil { trusting.trustLeaves() }
+            var server = TLSSession(try TLSContext(own, role: .server(needsCertificate: false)))
+            var client = TLSSession(trusting, expectedName: node)
+            let (request, answer) = (CipherBuffer(), CipherBuffer())
+            let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 20, alignment: 8)
+            defer { room.deallocate() }
+            try client.start(answer: request)
+            _ = try server.decrypt(request.bytes, into: room, answer: answer)
+            _ = try client.decrypt(answer.bytes, into: room, answer: request)
+            return nil
+        } catch { return TLSError("others would refuse \(node): \(error)") }
     }
 
     private static func identities(_ files: TLSFiles) -> [FileIdentity?] {

@@ -8,6 +8,8 @@ package struct TLSError: Error, Sendable, Hashable, CustomStringConvertible {
 }
 
 extension TLSError {
+    package static let notTLS = TLSError("it does not speak TLS")
+
     /// Takes the oldest of this thread's errors, which is the cause of the others, and forgets them all.
     static func takeReason() -> (number: Int32, text: String) {
         let code = ERR_get_error()

@@ -147,7 +147,7 @@ package struct TLSSession: ~Copyable {
             return TLSError("its certificate is from an unknown CA")
         case (X509_V_OK, SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE): return TLSError("it shows no certificate")
         case (X509_V_OK, SSL_R_WRONG_VERSION_NUMBER), (X509_V_OK, SSL_R_HTTP_REQUEST):
-            return TLSError("it does not speak TLS")
+            return .notTLS
         case (X509_V_OK, SSL_R_UNSUPPORTED_PROTOCOL), (X509_V_OK, SSL_R_NO_SHARED_CIPHER):
             return TLSError("it has no protocol version or cipher in common with this side: TLS 1.2 is the oldest")
         case (X509_V_OK, SSL_AD_REASON_OFFSET..<SSL_AD_REASON_OFFSET + 256):

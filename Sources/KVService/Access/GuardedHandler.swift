@@ -38,6 +38,7 @@ package final class GuardedHandler: RequestHandler {
     ) -> Int {
         let count = countAllowed(requests[...])
         guard count > 0 else {
+            handler.progress.pointee.lateBytes = 0
             answer(requests[0], to: output)
             return 1
         }
@@ -46,6 +47,7 @@ package final class GuardedHandler: RequestHandler {
     }
 
     package var lateCount: Int { handler.lateCount }
+    package var lateBytes: Int { handler.lateBytes }
 
     package func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {
         if isAllowed(request) { return handler.begin(request, now: now, output: output) }

@@ -1,4 +1,5 @@
 import KVCore
+import KVStorage
 import KVWire
 import Synchronization
 
@@ -27,13 +28,42 @@ struct CarriedWrite: Sendable {
     /// An attempt may have been executed.
     var isInDoubt = false
     var author = Author.client
+    var booking: Booking?
+
+    /// Counts a write's memory for as long as any attempt holds it, also after its client has left.
+    final class Booking: Sendable {
+        let client: Presence
+        private let bytes: Int
+        private let node: Node
+
+        init(bytes: Int, of client: Presence, at node: Node) {
+            self.client = client
+            self.node = node
+            // With its closures and its place in a connection.
+            self.bytes = bytes + 512
+            node.carriedBytes.add(self.bytes, ordering: .relaxed)
+        }
+
+        deinit { node.carriedBytes.subtract(bytes, ordering: .relaxed) }
+    }
+}
+
+/// Whether a client's connection has ended, for other threads.
+final class Presence: Sendable {
+    let hasLeft = Atomic(false)
 }
 
 extension Node {
     private static let retryMilliseconds: UInt64 = 10
 
+    /// The writes that it is forwarding leave room for another one.
+    var mayCarry: Bool {
+        carriedBytes.load(ordering: .relaxed) < (pool.limitBytes == 0 ? 256 << 20 : max(1 << 20, pool.limitBytes / 8))
+    }
+
     /// Follows the rules for a simple client (docs/replication.md): the same stamp as long as an attempt is in doubt.
     func carry(_ write: CarriedWrite) {
+        if write.booking?.client.hasLeft.load(ordering: .relaxed) == true { return giveUp(write, "its client left") }
         let now = surroundings.now
         guard now < write.deadline else { return giveUp(write, "the shard's primary did not answer in time") }
         guard let view = view(of: write.shard), view.number > 0, let primary = view.members.first else {

@@ -211,11 +211,11 @@ struct CopyProgress {
 
 extension Record {
     /// A copy of a record in memory; a live one whose deadline has passed is one that expired.
-    init(_ view: RecordView, now: UInt64) {
+    init(_ view: RecordView, withValue: Bool = true, now: UInt64) {
         let isExpired = view.kind == .live && TimeToLive.isExpired(deadline: view.expiresAt, now: now)
         self.init(
             key: Array(view.key),
-            value: isExpired ? [] : Array(view.value),
+            value: isExpired || !withValue ? [] : Array(view.value),
             version: view.version,
             ttlMilliseconds: isExpired || view.kind != .live
                 ? 0 : TimeToLive.remainingMilliseconds(deadline: view.expiresAt, now: now),

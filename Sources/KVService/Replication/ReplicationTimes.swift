@@ -17,6 +17,8 @@ package struct ReplicationTimes: Sendable {
     package var flush: UInt64 { 3 * lease }
     /// How long a large value may travel. Such messages have a connection of their own, so heartbeats pass them.
     package var bulk: UInt64 { 5 * lease }
+    /// The longest that a node forwards or retries a request for a client, whatever its timeout.
+    package var longestCall: UInt64 { 20 * lease }
     /// How long a node that was dropped waits before it joins again, at first and at most.
     package var rejoin: ClosedRange<UInt64> { lease...60 * lease }
 
@@ -28,7 +30,7 @@ package struct ReplicationTimes: Sendable {
         precondition(held < lease, "the holder stops before the grant is over")
         precondition(isolation > lease, "the larger side of a partition acts first")
         precondition(
-            Sweeper.tombstoneRetentionMilliseconds > 2 * bulk,
+            Sweeper.tombstoneRetentionMilliseconds > longestCall + 2 * bulk,
             "a tombstone outlives what may be under way"
         )
     }

@@ -38,6 +38,7 @@ package final class NodeHandler: RequestHandler {
     struct Progress {
         /// How many requests were taken whose answers come later.
         var lateCount = 0
+        var lateBytes = 0
         /// When the batch began, if its answers are timed; otherwise 0.
         var batchStart: UInt64 = 0
         var flushGroup: FlushGroup?
@@ -48,6 +49,8 @@ package final class NodeHandler: RequestHandler {
     var peers: Set<UInt64> = []
     /// Connections of callers whose tokens or certificates let them administer.
     var operators: Set<UInt64> = []
+    /// Connections whose writes were forwarded.
+    var presences: [UInt64: Presence] = [:]
     let decoder = RequestDecoder()
     private let readSection: EpochReclamation.ReadSection
     let staged = StagedBatch(capacity: ServerConnection.batchLimit)
@@ -80,6 +83,7 @@ package final class NodeHandler: RequestHandler {
     }
 
     package var lateCount: Int { progress.pointee.lateCount }
+    package var lateBytes: Int { progress.pointee.lateBytes }
 
     /// Where the answer to a request goes that comes later; once for each.
     func address(of request: RequestFrame) -> ReplyAddress {
@@ -101,12 +105,13 @@ package final class NodeHandler: RequestHandler {
         defer { readSection.end() }
         let start = meter.beginBatch()
         progress.pointee.batchStart = start
+        progress.pointee.lateBytes = 0
         let count = load(requests)
         var answered = 0
         repeat {
             answer(answered, requests.baseAddress! + answered, since: start, now: now, output: output)
             answered += 1
-        } while answered < count && output.count < outputLimit
+        } while answered < count && output.count &+ progress.pointee.lateBytes < outputLimit
         endBatch()
         return answered
     }
@@ -132,6 +137,7 @@ package final class NodeHandler: RequestHandler {
         while first < requests.count {
             let count = load(UnsafeBufferPointer(rebasing: requests[first...]))
             for index in 0..<count {
+                progress.pointee.lateBytes = 0
                 answer(index, requests.baseAddress! + first + index, since: start, now: now, output: output)
                 answered(first + index)
             }
@@ -179,6 +185,7 @@ package final class NodeHandler: RequestHandler {
     package func ended(connection: UInt64) {
         peers.remove(connection)
         operators.remove(connection)
+        presences.removeValue(forKey: connection)?.hasLeft.store(true, ordering: .relaxed)
     }
 
     /// Runs `body` where no store that it finds in the table is released.

@@ -28,6 +28,7 @@ extension NodeHandler {
             target.pointee.stripe.unlock()
             return nil
         }
+        progress.pointee.lateBytes += record?.value.count ?? 0
         target.pointee.stripe.unlock()
         resolve(get, of: shard, request)
         return nil

@@ -88,7 +88,7 @@ extension NodeHandler {
     @inline(never)
     private func followsRecord(_ mutation: UnsafePointer<MutationView>, at target: UnsafePointer<Target>) -> Bool {
         let current = target.pointee.stripe.find(mutation.pointee.key, hash: target.pointee.hash)
-        return mutation.pointee.version.time - 1 <= current?.version.time ?? 0
+        return mutation.pointee.version.time - 1 <= current?.version.time ?? droppedTime(at: target)
     }
 
     /// Merging tells all that has to be known of what is in place: the usual write.

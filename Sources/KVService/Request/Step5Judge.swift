@@ -7,7 +7,8 @@ extension NodeHandler {
     enum Judgement {
         case store(Version)
         /// The very record is in place: this is a retry.
-        case isStored(Record)
+        /// - Parameter pending: that record, where others may not have it, or the disks that the write asks for.
+        case isStored(pending: Record?)
         /// A record is in place that came after the call of this write began: the write is overwritten.
         /// - Parameter pending: that record, where others may not have it.
         case overwritten(pending: Record?)
@@ -31,7 +32,9 @@ extension NodeHandler {
         let version = mutation.pointee.version
         let hasCondition = !mutation.pointee.condition.isNone
         let current = target.pointee.stripe.find(mutation.pointee.key, hash: target.pointee.hash)
-        if let current, current.version == version, !version.isNone { return .isStored(Record(current, now: now)) }
+        if let current, current.version == version, !version.isNone {
+            return .isStored(pending: pending(current, for: mutation, isAlone: isAlone, now: now))
+        }
         if hasCondition, let failure = failure(of: mutation, current, of: target, isAlone: isAlone, now: now) {
             return failure
         }
@@ -45,9 +48,21 @@ extension NodeHandler {
         }
         if version > greatest { return .store(version) }
         guard let current else { return .superseded(greatest, pending: nil) }
-        let pending = isDurable(mutation) || !isAlone && current.isPending ? Record(current, now: now) : nil
+        let pending = pending(current, for: mutation, isAlone: isAlone, now: now)
         let cameLater = isNewer(current.version, thanCallOf: mutation, of: target.pointee.shard, now: now)
         return cameLater ? .overwritten(pending: pending) : .superseded(greatest, pending: pending)
+    }
+
+    /// A copy of the record in place, if the write's answer has to wait for it.
+    private func pending(
+        _ current: RecordView,
+        for mutation: UnsafePointer<MutationView>,
+        isAlone: Bool,
+        now: UInt64
+    ) -> Record? {
+        guard isDurable(mutation) || !isAlone && current.isPending else { return nil }
+        progress.pointee.lateBytes += current.value.count
+        return Record(current, now: now)
     }
 
     @inline(never)
@@ -94,10 +109,13 @@ extension NodeHandler {
         isAlone: Bool,
         now: UInt64
     ) -> Judgement? {
-        let record = current.map { Record($0, now: now) }
+        let record = current.map { Record($0, withValue: false, now: now) }
         if mutation.pointee.condition.holds(for: record) { return nil }
         let isKnown = record.map { $0.isCommitted && $0.kind != .expired } ?? true
-        guard isAlone || isKnown && now < node.table.readsUntil(target.pointee.shard) else { return .unclear }
+        guard isAlone || isKnown && now < node.table.readsUntil(target.pointee.shard) else {
+            progress.pointee.lateBytes += current?.value.count ?? 0
+            return .unclear
+        }
         return .failed(record?.kind == .live ? record?.version ?? .none : .none)
     }
 }

@@ -29,13 +29,11 @@ extension NodeHandler {
         case .failed(let version):
             let response = MutationResponse(current: version, isConditionFailed: true)
             writer.response(request.pointee.requestID, response, to: output)
-        case .isStored(let record):
-            let response = MutationResponse(version: mutation.pointee.withVersion ? record.version : .none)
+        case .isStored(let pending):
+            let response = MutationResponse(version: mutation.pointee.withVersion ? mutation.pointee.version : .none)
+            guard let record = pending else { return writer.response(request.pointee.requestID, response, to: output) }
             let ordinal = again(mutation, record)
-            if isAlone || record.isCommitted && ordinal == nil {
-                if let ordinal { return node.finish(address(of: request.pointee), response, appender, ordinal) }
-                return writer.response(request.pointee.requestID, response, to: output)
-            }
+            if isAlone, let ordinal { return node.finish(address(of: request.pointee), response, appender, ordinal) }
             bring(record, mutation, of: shard, response, ordinal: ordinal, request, now: now)
         case .unclear:
             let write = carried(mutation, of: shard, request, now: now)
@@ -215,6 +213,7 @@ extension NodeHandler {
         _ request: UnsafePointer<RequestFrame>,
         now: UInt64
     ) {
+        guard node.mayCarry else { return address(of: request.pointee).send(Overload.error) }
         node.carry(carried(mutation, of: shard, request, now: now))
     }
 
@@ -253,8 +252,18 @@ extension NodeHandler {
             deadline: deadline(of: request, now: now),
             address: address(of: request.pointee),
             isInDoubt: mutation.pointee.inDoubtMilliseconds > 0,
-            author: author
+            author: author,
+            booking: CarriedWrite.Booking(
+                bytes: carried.maxEncodedBytes,
+                of: presence(request.pointee.connection),
+                at: node
+            )
         )
+    }
+
+    private func presence(_ connection: UInt64) -> Presence {
+        if presences[connection] == nil { presences[connection] = Presence() }
+        return presences[connection]!
     }
 
     /// How long a caller waits that did not say it, in milliseconds.
@@ -262,7 +271,7 @@ extension NodeHandler {
 
     func deadline(of request: UnsafePointer<RequestFrame>, now: UInt64) -> UInt64 {
         let timeout = UInt64(request.pointee.timeoutMilliseconds)
-        return now + (timeout == 0 ? Self.patienceMilliseconds : timeout)
+        return now + (timeout == 0 ? Self.patienceMilliseconds : min(timeout, node.times.longestCall))
     }
 }
 

@@ -155,7 +155,7 @@ struct ServerCommand: AsyncParsableCommand {
                 node: node,
                 registry: registry,
                 grpcListen: grpcListen,
-                security: try ServerSecurity(security),
+                security: try ServerSecurity(security, node: node),
                 fileSecret: try secret.read(),
                 threadCount: threads,
                 maxWait: maxWait,

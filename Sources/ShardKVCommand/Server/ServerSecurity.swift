@@ -18,7 +18,7 @@ struct ServerSecurity: Sendable {
     var isInsecure = false
     var mode = ServerSecurityOptions.TLSMode.require
 
-    init(_ options: ServerSecurityOptions) throws(CommandFailure) {
+    init(_ options: ServerSecurityOptions, node: String) throws(CommandFailure) {
         plain = options.listen
         tlsListen = options.tlsListen
         isInsecure = options.insecure
@@ -28,8 +28,8 @@ struct ServerSecurity: Sendable {
         guard let certificate = options.tlsCertificate else { return }
         let files = TLSFiles(certificate: certificate, key: options.tlsKey, authorities: options.tlsCa)
         do throws(TLSError) {
-            credentials = try TLSCredentials(files, role: .server(needsCertificate: options.tokens == nil))
-            peerCredentials = try TLSCredentials(files, role: .client)
+            credentials = try TLSCredentials(files, role: .server(needsCertificate: options.tokens == nil), node: node)
+            peerCredentials = try TLSCredentials(files, role: .client, node: node)
         } catch { throw CommandFailure(error.description) }
     }
 
