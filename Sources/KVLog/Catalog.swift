@@ -4,6 +4,7 @@
 struct Catalog: Sendable {
     let disk: any Disk
     let segmentBytes: Int
+    private let reservedSegments: Int
     let ablations: Set<LogAblation>
     /// What the next manifest says. The one on the disk may be older until `commit` returns.
     var manifest: Manifest {
@@ -23,16 +24,16 @@ struct Catalog: Sendable {
     /// Why the disk had no room for another file, the last time; nil = it had.
     private(set) var fullness: DiskError?
 
-    /// So many segments are kept for tombstones on a full disk.
-    static let reservedSegments = 2
     /// With so many spare files, an old file of the log is deleted and not used again.
     private static let maxSpares = 4
 
     /// - Parameter names: all files of the directory.
-    init(disk: any Disk, segmentBytes: Int, ablations: Set<LogAblation>, manifest: Manifest, names: [String]) {
+    init(disk: any Disk, _ configuration: RecordLog.Configuration, manifest: Manifest, names: [String]) {
+        let segmentBytes = configuration.segmentBytes
         self.disk = disk
         self.segmentBytes = segmentBytes
-        self.ablations = ablations
+        reservedSegments = configuration.reservedSegments
+        ablations = configuration.ablations
         self.manifest = manifest
         let files = names.compactMap(FileName.init)
         nextNumber = ((files.map(\.number) + manifest.files.map(\.number)).max() ?? 0) + 1
@@ -44,9 +45,15 @@ struct Catalog: Sendable {
         dropped = files.map(\.name).filter { !known.contains($0) }
     }
 
-    private var hasReserve: Bool { spares.count >= Self.reservedSegments || ablations.contains(.reserve) }
+    private var hasReserve: Bool { spares.count >= reservedSegments || ablations.contains(.reserve) }
 
     // MARK: Files that count
+
+    /// One that somebody has removed.
+    var missingFile: String? {
+        guard let names = try? Set(disk.names()) else { return nil }
+        return manifest.files.lazy.map(\.name).first { !names.contains($0) }
+    }
 
     /// Replaces both copies of the manifest. A power cut leaves the old one or the new one.
     mutating func commit() throws(DiskError) {
@@ -116,16 +123,12 @@ struct Catalog: Sendable {
         }
     }
 
-    /// Sets one more file aside for the checkpoint. False = there is no room for it.
-    mutating func reserveForCheckpoint(usesReserve: Bool) -> Bool {
-        let known = fullness
-        guard let spare = try? takeSpare(for: .checkpoint, usesReserve: usesReserve) else {
-            // The log still has room in its own file.
-            fullness = known
-            return false
+    /// Sets one more file aside for the checkpoint. If that fails, the checkpoint is over.
+    mutating func reserveForCheckpoint(usesReserve: Bool) throws(DiskError) {
+        do { checkpointSpares.append(try takeSpare(for: .checkpoint, usesReserve: usesReserve)) } catch {
+            endCheckpoint(dropping: [])
+            throw error
         }
-        checkpointSpares.append(spare)
-        return true
     }
 
     /// The checkpoint is over. These files go, and the room that it has not used.
@@ -138,8 +141,13 @@ struct Catalog: Sendable {
     }
 
     private mutating func takeSpare(for kind: SegmentKind, usesReserve: Bool) throws(DiskError) -> String {
-        if spares.count <= Self.reservedSegments {
-            do { try makeSpare() } catch { if spares.isEmpty || error.isFull && !usesReserve { throw error } }
+        if spares.count <= reservedSegments {
+            let known = fullness
+            do { try makeSpare() } catch {
+                // The log still has room in its own file.
+                if kind == .checkpoint { fullness = known }
+                if spares.isEmpty || error.isFull && !usesReserve { throw error }
+            }
         }
         return kind == .log ? spares.removeFirst() : spares.removeLast()
     }
@@ -172,7 +180,7 @@ struct Catalog: Sendable {
         try commitBeforeDeletion()
         if let name = dropped.first {
             let isLog = FileName(name)?.kind == .log
-            let wanted = isLog && fullness == nil ? Self.maxSpares : Self.reservedSegments + 1
+            let wanted = isLog && fullness == nil ? Self.maxSpares : reservedSegments + 1
             if spares.count < wanted, !ablations.contains(.reserve) {
                 try recycle(name, at: isLog ? 0 : spares.count)
             } else {

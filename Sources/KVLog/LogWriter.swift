@@ -173,6 +173,14 @@ struct LogWriter: Sendable {
     /// One step of what has time. Returns whether there is more to do.
     mutating func tidy() -> Bool {
         defer { tellRoom() }
+        if catalog.manifest.isComplete, let name = catalog.missingFile {
+            // It may be the open one.
+            closeSegment()
+            catalog.manifest.isComplete = false
+            reasonForLosses = "its file \(name) was removed"
+            // A checkpoint under way may not have seen its records either.
+            if signals.losses.add(1, ordering: .releasing).oldValue == recordedLosses { recordedLosses += 1 }
+        }
         return (try? catalog.tidy()) ?? false
     }
 }

@@ -13,6 +13,8 @@ package final class RecordLog: Sendable {
         package var frameBytes = 64 << 10
         /// What may wait for the disk in memory. What exceeds it is dropped, and the log is incomplete.
         package var maxBufferedBytes = 256 << 20
+        /// So many files are kept for tombstones on a full disk.
+        package var reservedSegments = 2
         /// Rules left out, to prove that the tests would notice.
         package var ablations: Set<LogAblation> = []
 
@@ -154,14 +156,16 @@ extension RecordLog {
     ///
     /// If records were missing when the directory was read, begin only when the shards were compared with their
     /// replicas, or have none: a complete checkpoint says that nothing is missing.
-    /// - Parameter bytes: about what it will take. That room is set aside, as far as the disk has it.
-    /// - Throws: The disk's reason.
+    /// - Parameter bytes: about what it will take. That room is set aside.
+    /// - Throws: The disk's reason; `isFull` = the checkpoint does not fit, and the log keeps the room that is left.
     package func beginCheckpoint(bytes: Int) throws(DiskError) -> Checkpoint {
         let start = try write { (writer, appenders) throws(DiskError) in try writer.beginCheckpoint(appenders) }
         let usesReserve = writer.withLock { $0.catalog.gainsRoom(byCheckpointOf: bytes) }
         // Flushes go on between two files.
         for _ in stride(from: 0, to: bytes, by: segmentBytes) {
-            guard write({ (writer, _) in writer.catalog.reserveForCheckpoint(usesReserve: usesReserve) }) else { break }
+            try write { (writer, _) throws(DiskError) in
+                try writer.catalog.reserveForCheckpoint(usesReserve: usesReserve)
+            }
         }
         return Checkpoint(log: self, frameBytes: signals.frameBytes, start: start)
     }

@@ -140,13 +140,7 @@ package final class Recovery: Sendable {
                 manifest.files[index].end = outcome.end
             }
         }
-        var catalog = Catalog(
-            disk: disk,
-            segmentBytes: configuration.segmentBytes,
-            ablations: configuration.ablations,
-            manifest: manifest,
-            names: names
-        )
+        var catalog = Catalog(disk: disk, configuration, manifest: manifest, names: names)
         // Before the first segment: without a manifest nobody could tell what it is.
         try catalog.commit()
         let notes = LogNotes(state.withLock { $0.notes })

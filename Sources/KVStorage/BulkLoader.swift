@@ -78,8 +78,11 @@ package struct BulkLoader: ~Copyable {
         for line in 1...2 { linux_prefetch(start + header.bytes + 64 * line) }
     }
 
-    /// Merges the records that still wait.
-    package mutating func finish() { for bin in 0..<Self.binCount { empty(bin) } }
+    /// Merges the records that still wait, and shrinks tables that expected more.
+    package mutating func finish() {
+        for bin in 0..<Self.binCount { empty(bin) }
+        for store in stores { store.forEachStripe { $0.shrinkAll() } }
+    }
 
     private mutating func empty(_ bin: Int) {
         guard let bins else { return }

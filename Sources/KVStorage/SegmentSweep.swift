@@ -58,7 +58,7 @@ struct SegmentSweep {
         }
         let end = sweep(segment, stripe, from: reference.home(hash))
         if end < segment.capacity { return reference.firstHash(hash, ofHome: end) - 1 }
-        if !shrink(segment, stripe, near: hash) { stripe.relocate(segment, near: hash) }
+        if !stripe.shrink(segment, near: hash) { stripe.relocate(segment, near: hash) }
         return last
     }
 
@@ -204,17 +204,5 @@ struct SegmentSweep {
     private mutating func countChange(_ stripe: Stripe, before allocatedBytes: Int) {
         let releasedBytes = allocatedBytes - stripe.allocator.allocatedBytes
         result.cost += MaintenanceCost.change + MaintenanceCost.memory(bytes: releasedBytes)
-    }
-
-    /// Gives back a segment's memory once less than three eighths of it are used: then it is another segment, or none.
-    private func shrink(_ segment: Segment, _ stripe: Stripe, near hash: UInt64) -> Bool {
-        let count = segment.header.pointee.count
-        if count == 0 {
-            stripe.removeEmpty(segment, near: hash)
-            return true
-        }
-        guard segment.reference.sizeCode > 1, count < segment.capacity * 3 / 8 else { return false }
-        // Without memory for the smaller one, the segment stays as it is.
-        return stripe.resize(segment, sizeCode: Segment.sizeCode(fitting: count), near: hash, headroom: .unlimited)
     }
 }

@@ -60,6 +60,33 @@ extension Stripe {
         return true
     }
 
+    /// Gives back a segment's memory once less than three eighths of it are used: then it is another segment, or none.
+    @discardableResult
+    func shrink(_ segment: Segment, near hash: UInt64) -> Bool {
+        let count = segment.header.pointee.count
+        if count == 0 {
+            removeEmpty(segment, near: hash)
+            return true
+        }
+        guard segment.reference.sizeCode > 1, count < segment.capacity * 3 / 8 else { return false }
+        // Without memory for the smaller one, the segment stays as it is.
+        return resize(segment, sizeCode: Segment.sizeCode(fitting: count), near: hash, headroom: .unlimited)
+    }
+
+    /// Takes back what `expect` planned for records that did not come.
+    func shrinkAll() {
+        var next: UInt64? = 0
+        while let hash = next {
+            let reference = reference(hash)
+            if let segment = Segment(reference) {
+                shrink(segment, near: hash)
+            } else {
+                replace(reference, near: hash, with: SegmentReference(slots: nil, sizeCode: 0, depth: reference.depth))
+            }
+            next = reference.lastHash(hash) == .max ? nil : reference.lastHash(hash) + 1
+        }
+    }
+
     /// Frees an empty segment; its part of the directory stays.
     func removeEmpty(_ segment: Segment, near hash: UInt64) {
         let empty = SegmentReference(slots: nil, sizeCode: 0, depth: segment.reference.depth)

@@ -121,6 +121,7 @@ class ErrorTests(ClusterTest):
         self.assert_fails(invalid, store.Set, kv.SetRequest(key=b"k", ttl_ms=-1))
         self.assert_fails(invalid, store.Set, kv.SetRequest(key=b"k", version_time=1, version_writer=2))
         self.assert_fails(invalid, store.GetShardContents, kv.GetShardContentsRequest(shard=9))
+        self.assert_fails(invalid, store.GetShardContents, kv.GetShardContentsRequest(shard=1, page_token=b"n9\0a"))
         self.assert_fails(grpc.StatusCode.UNAUTHENTICATED, store.Recover, kv.RecoverRequest(shard=1))
         peer = kv_pb2_grpc.PeerStub(self.channels["n1"])
         self.assert_fails(grpc.StatusCode.UNIMPLEMENTED, peer.Store, kv.StoreRequest())

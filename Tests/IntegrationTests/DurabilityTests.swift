@@ -143,7 +143,7 @@ extension ProcessTests {
                 _ = try await client.set(key, [1], options: WriteOptions(durability: .durable))
             }
             #expect(try await cluster.shell(["set b 2", "get b", "delete durable"]) == ["OK", "2", "OK"])
-            #expect(cluster.server("n1").errors.contains("goes on in memory"), "\(cluster.logs)")
+            #expect(cluster.server("n1").errors.contains("continues in memory"), "\(cluster.logs)")
 
             try await limit("unlimited")
             try await eventually("the disk has everything again") { try await !problems() }
@@ -183,6 +183,32 @@ extension ProcessTests {
             #expect(try await cluster.set("k", "v", "--durability=logged").exitCode == 0)
             #expect(try await cluster.set("k", "v", "--durability=memory").exitCode == 0)
             #expect((try await cluster.set("k", "v").exitCode == 0) == (level == "logged"))
+        }
+
+        @Test func aDirectoryForgetsTheShardsThatHaveMovedAway() async throws {
+            let cluster = try Cluster(nodes: 2, shards: [[1]], keepsData: true)
+            try await cluster.waitReady()
+            #expect(try await cluster.set("k", "v", "--durability=durable").exitCode == 0)
+            try cluster.writeMap([[2]])
+            try await eventually("the log before the move does not count") {
+                try !String(contentsOfFile: cluster.dataPath("n1") + "/manifest", encoding: .utf8).contains("from 4096")
+            }
+            try await cluster.stopAll(SIGTERM)
+            try cluster.start("n2")
+            try await eventually("n2 serves") { try await cluster.get("k").text == "v" }
+            let restored = try await shardkv("restore", cluster.dataPath("n1"), "--shardmap", cluster.mapPath)
+            #expect(restored.text == "0 records restored\n", "\(restored)")
+        }
+
+        @Test func aRestoreCountsWhatHasExpired() async throws {
+            let cluster = try Cluster(nodes: 1, shards: [[1]], keepsData: true)
+            try await cluster.waitReady()
+            #expect(try await cluster.shell(["set a 1", "set b 1 1"]) == ["OK", "OK"])
+            try await cluster.stopAll(SIGTERM)
+            let other = try Cluster(nodes: 1, shards: [[1]])
+            try await other.waitReady()
+            let restored = try await shardkv("restore", cluster.dataPath("n1"), "--shardmap", other.mapPath)
+            #expect(restored.text == "1 records restored, 1 left out: they have expired\n", "\(restored)")
         }
 
         @Test func oneCommandRecoversAllShardsThatWaitForANode() async throws {

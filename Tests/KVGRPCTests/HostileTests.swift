@@ -131,6 +131,47 @@ struct HostileTests {
         #expect(server.heldBytes < 1 << 20)
     }
 
+    @Test func callsWithoutMessagesHaveABudgetToo() throws {
+        let server = try GRPCTestServer { $0.budgetBytes = 256 << 10 }
+        let client = try HTTP2Probe(server.address)
+        client.send((0..<1000).flatMap { _ in client.call("/grpc.health.v1.Health/Watch", []).bytes })
+        while client.receive() != nil {}
+        #expect(client.isAtEnd)
+        try expectItServes(server)
+    }
+
+    @Test func reflectionWaitsForItsReader() throws {
+        let server = try GRPCTestServer()
+        let client = try HTTP2Probe(server.address, settings: [0, 4, 0, 0, 0, 0])
+        let headers = HTTP2Probe.block(
+            HTTP2Probe.callFields("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo")
+        )
+        let questions = (0..<1000).flatMap { _ in HTTP2Probe.message([0x1a, 8] + Array("kv.proto".utf8)) }
+        client.send(Frame(type: FrameType.headers, flags: 4, stream: 1, payload: headers).bytes)
+        client.send(Frame(type: FrameType.data, stream: 1, payload: questions).bytes)
+        while let frame = client.receive(), frame.type != FrameType.headers {}
+        try expectItServes(server)
+        #expect((100_000..<2 << 20).contains(server.heldBytes))
+    }
+
+    @Test func strangersEndBeforeAClientThatHoldsMore() throws {
+        let server = try GRPCTestServer { $0.budgetBytes = 1 << 20 }
+        let strangers = try (0..<8).map { _ in try HTTP2Probe(server.address) }
+        for stranger in strangers {
+            let calls = (0..<100).map { _ in stranger.call("/grpc.health.v1.Health/Watch", []) }
+            stranger.send(calls.flatMap(\.bytes))
+            while let frame = stranger.receive(), frame.stream != calls.last?.stream {}
+        }
+        // It reads no answer yet.
+        let client = try HTTP2Probe(server.address, settings: [0, 4, 0, 0, 0, 0])
+        _ = client.send("/kv.Kv/Get", GetRequest(key: Array("big700000".utf8)).encoded())
+        while let frame = client.receive(), frame.type != FrameType.headers {}
+        client.send(Frame(type: FrameType.ping, payload: Array(repeating: 1, count: 8)).bytes)
+        while let frame = client.receive(), frame.type != FrameType.ping {}
+        #expect(!client.isAtEnd)
+        withExtendedLifetime(strangers) {}
+    }
+
     @Test func whoStandsStillIsGivenUp() throws {
         let server = try GRPCTestServer { $0.patienceMilliseconds = 50 }
         let silent = try HTTP2Probe(server.address, settings: nil)

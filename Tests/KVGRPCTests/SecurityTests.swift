@@ -46,6 +46,20 @@ struct SecurityTests {
         #expect(client.answer(to: client.send("/grpc.health.v1.Health/Check", [])).messages == [[8, 1]])
     }
 
+    @Test func aClientWithoutTLSMakesRoomAtAFullPort() throws {
+        let certificates = try Self.certificates.get()
+        let files = TLSFiles(certificate: certificates.certificate("n1"), key: certificates.key("n1"))
+        let credentials = try TLSCredentials(files, role: .server(needsCertificate: false))
+        let server = try GRPCTestServer { ($0.listener.credentials, $0.maxConnections) = (credentials, 1) }
+        let clients = try (0..<2).map { _ in
+            let client = try HTTP2Probe(server.address)
+            #expect(client.answer(to: client.send("/grpc.health.v1.Health/Check", [])).messages == [[8, 1]])
+            return client
+        }
+        while clients[0].receive() != nil {}
+        #expect(clients[0].isAtEnd)
+    }
+
     @Test func aPortCanTakeBoth() throws {
         let server = try secureServer(acceptsPlain: true)
         #expect(try server.get("here").value == "here")

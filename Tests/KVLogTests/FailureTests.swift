@@ -163,6 +163,38 @@ import Testing
         #expect(try reload().rows["k"]?.value == "last")
     }
 
+    @Test func aCheckpointThatDoesNotFitTakesNothingFromTheLog() throws {
+        let used = disk.usedBytes
+        disk.setFaults { $0.capacity = used + (50 << 10) }
+        #expect(#expect(throws: DiskError.self) { try log.beginCheckpoint(bytes: 100 << 10) }?.isFull == true)
+        while log.tidy() {}
+        for time in 1...200 {
+            appender.append(Row("k", "v", at: UInt64(time)))
+            #expect(log.flush(now: 0) && log.state == .healthy)
+        }
+    }
+
+    @Test func aRemovedFileIsNoticedAndWrittenAgain() throws {
+        for time in 1...200 {
+            appender.append(Row("k\(time)", "v", at: UInt64(time)))
+            log.flush(now: 0)
+        }
+        let oldest = try #require(disk.names().filter { $0.hasPrefix("log-") }.min())
+        try disk.remove(oldest)
+        while log.tidy() {}
+        #expect(log.state == .incomplete(reason: "its file \(oldest) was removed") && log.wantsCheckpoint(liveBytes: 1))
+        try log.checkpoint([Row("k1", "v", at: 1)])
+        #expect(try log.state == .healthy && reload().faults.isEmpty)
+    }
+
+    @Test func aLogWithoutAReserveNeedsOneFile() throws {
+        let disk = SimulatedDisk(seed: 1)
+        var configuration = RecordLog.Configuration.small
+        configuration.reservedSegments = 0
+        let log = try Loaded(disk, configuration).recovery.start(now: 0)
+        #expect(try log.state == .healthy && !disk.names().contains { $0.hasPrefix("spare") })
+    }
+
     @Test func theLogLeavesACheckpointItsRoom() throws {
         let checkpoint = try log.beginCheckpoint(bytes: 100 << 10)
         fillDisk()

@@ -122,6 +122,29 @@ struct TLSSessionTests {
         #expect(error(files).contains("the authorities"))
     }
 
+    @Test(arguments: [true, false]) func aGoodCertificateIsNotReplacedByABadOne(hasCA: Bool) throws {
+        let (certificates, foreign) = (
+            try TestCertificates(["n1@127.0.0.1", "n2@127.0.0.1"]), try TestCertificates(["n1@127.0.0.1"])
+        )
+        let (certificate, key) = (certificates.certificate("n1"), certificates.key("n1"))
+        let files = TLSFiles(certificate: certificate, key: key, authorities: hasCA ? certificates.authority : nil)
+        let credentials = try TLSCredentials(files, role: .server(needsCertificate: false), node: "n1")
+        func refusal(of source: TestCertificates? = nil, _ name: String = "n1") throws -> String {
+            for (from, to) in source.map({ [($0.certificate(name), certificate), ($0.key(name), key)] }) ?? [] {
+                try String(contentsOfFile: from, encoding: .utf8).write(toFile: to, atomically: true, encoding: .utf8)
+            }
+            _ = credentials.refresh()
+            guard case .refused(let error) = credentials.refresh() else { return "" }
+            return error.description
+        }
+        #expect(try refusal(of: certificates, "n2").contains("is not for n1"))
+        #expect(try refusal(of: foreign).contains("unknown CA") == hasCA)
+        try certificates.make(["n1@127.0.0.1"], days: -1)
+        #expect(try refusal().contains("has expired"))
+        try certificates.make(["n1@127.0.0.1"])
+        #expect(credentials.refresh() == .loaded)
+    }
+
     @Test func changedFilesAreLoadedOnceTheyFit() throws {
         let certificates = try TestCertificates(["n1@127.0.0.1"])
         let files = TLSFiles(certificate: certificates.certificate("n1"), key: certificates.key("n1"))

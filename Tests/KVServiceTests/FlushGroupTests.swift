@@ -22,7 +22,7 @@ import Testing
             configuration: configuration
         )
         while recovery.loadNext({ _ in }) {}
-        server = Server(durableLog: try recovery.start(now: 0))
+        server = Server(durableLog: try recovery.start(now: World().now))
     }
 
     private func set(_ id: UInt32, bytes: Int = 1) -> [UInt8] {
@@ -73,6 +73,28 @@ import Testing
         disk.restart()
         let hint = try #require(try Recovery(disk: disk, identity: nil).hint(NodeNote.recordCounts))
         #expect(NodeNote.numbers(hint).count == 4 && NodeNote.numbers(hint).reduce(0, +) == 100)
+    }
+
+    @Test func aSmallRequestCostsTheLargeRecordThatItHolds() {
+        let large = SetRequest(key: [1], value: Array(repeating: 1, count: 3000), version: Version(time: 9, writer: 2))
+        _ = server.exchange(Server.frame(.set, 1, large.encoded()))
+        server.node.flushLog()
+        for version in [large.version, Version(time: 1, writer: 2)] {
+            let stale = Server.frame(.set, 2, SetRequest(key: [1], value: [], version: version).encoded())
+            // The limit ends each batch behind its second request.
+            _ = server.exchange(stale + stale + stale + stale, outputLimit: 5000)
+            #expect(server.handler.lateBytes == 6000)
+            server.node.flushLog()
+        }
+    }
+
+    @Test func aStalledDiskRefusesDurableWrites() {
+        server.node.log?.flush(now: server.now - 6000)
+        #expect(
+            server.exchange(set(1)).map { StatusCode(rawValue: UInt8($0.header.code & 0xFF)) } == [.resourceExhausted]
+        )
+        server.node.flushLog()
+        #expect(server.exchange(set(2)).isEmpty)
     }
 
     /// The third record makes the log drop the two before it, and is flushed itself.

@@ -208,6 +208,23 @@ import Testing
         #expect(try server.call(SetRequest(key: [1], value: [1], version: version)).current == future)
     }
 
+    @Test func deletesFromTheFutureFillNoNodeForEver() throws {
+        let server = Server(shardCount: 1, memoryLimitBytes: 4 << 20)
+        let future = Version(time: (TimeToLive.latest - 365 * 86_400_000) << 16 - 1, writer: 2)
+        for number in 0..<40_000 {
+            _ = try server.call(
+                DeleteRequest(key: Array("\(number)".utf8) + Array(repeating: 0, count: 90), version: future)
+            )
+        }
+        let request = SetRequest(key: [1], value: Array(repeating: 1, count: 100_000))
+        expect(.resourceExhausted, .memoryFull) { try server.call(request) }
+        server.now += 70_000
+        maintain(server, milliseconds: 60_000)
+        _ = try server.call(request)
+        let next = SetRequest(key: [2], value: [1], version: Version(time: future.time + 1, writer: 2))
+        #expect(try !server.call(next).isSuperseded)
+    }
+
     // MARK: Memory
 
     @Test func aFullNodeRefusesValuesAndServesTheRest() throws {

@@ -55,6 +55,23 @@ import Testing
         #expect(shape() == planned)
     }
 
+    @Test func aWrongExpectationCostsLittleMemory() {
+        let sizes = [0, 1_000_000].map { expected in
+            let pool = MemoryPool(hashSeed: 1)
+            let store = ShardStore(pool: pool, stripeCount: 8)
+            store.expect(expected)
+            var loader = BulkLoader(stores: [store], pool: pool, now: 0)
+            for number in 0..<20_000 {
+                withUnsafeBytes(of: number) {
+                    loader.add(key: $0, value: $0, version: Version(time: 1, writer: 1), expiresAt: 0, kind: .live)
+                }
+            }
+            loader.finish()
+            return withExtendedLifetime(store) { pool.allocatedBytes }
+        }
+        #expect(sizes[1] < sizes[0] + 1 << 20, "\(sizes)")
+    }
+
     /// In a process of its own, because the limit holds for all of it.
     @Test func itTellsWhenTheSystemHasNoMemory() async {
         await #expect(processExitsWith: .success) {

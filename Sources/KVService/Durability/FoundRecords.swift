@@ -27,7 +27,7 @@ package struct FoundRecords: Sendable {
             ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
         }
         for (store, count) in zip(stores, NodeNote.numbers(recovery.hint(NodeNote.recordCounts) ?? [])) {
-            store.expect(min(Int(clamping: count), recovery.bytes))
+            store.expect(min(Int(clamping: count), recovery.bytes / 8))
         }
         var time: UInt64 = 0
         // Their first reader is alone with the records, or compares them before.

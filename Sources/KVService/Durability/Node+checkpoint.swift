@@ -1,4 +1,5 @@
 import KVLog
+import KVSharding
 import KVStorage
 import Synchronization
 
@@ -37,6 +38,8 @@ extension Node {
 
     private static let sliceBytes = 64 << 10
     private static let sliceBudget = 50_000
+    /// The pause after a checkpoint that did not fit.
+    private static let retryMilliseconds: UInt64 = 5000
 
     /// One step of a checkpoint, which is begun if it is worth it; the calling thread waits for the disk.
     /// - Parameter isWanted: it is worth it, whatever the log has.
@@ -56,7 +59,7 @@ extension Node {
                 log.checkpointEnded(run!.number, isComplete: true)
             } catch {
                 run!.files.cancel()
-                log.checkpointEnded(run!.number, isComplete: false)
+                failed(run!.number, error, log)
             }
             run = nil
             return false
@@ -67,15 +70,37 @@ extension Node {
         // A complete one says that nothing is missing: not before other disks have told what was.
         if log.hasFoundLess, log.hasFound || replication.withLock(\.isMergingDisks) { return nil }
         let isWorthIt = log.records.wantsCheckpoint(liveBytes: pool.allocatedBytes)
-        guard isWanted || isWorthIt || log.needsCheckpoint else { return nil }
+        if let shortage = log.shortage.withLock({ $0 }), surroundings.now < shortage.retryAt { return nil }
+        guard isWanted || isWorthIt || log.needsCheckpoint || hasGivenShardsAway(log) else {
+            log.shortage.withLock { $0 = nil }
+            return nil
+        }
         let number = log.checkpointBegins(now: surroundings.now)
         do throws(DiskError) {
             let files = try log.records.beginCheckpoint(bytes: checkpointBytes(log))
+            log.shortage.withLock { $0 = nil }
             return CheckpointRun(number: number, files: files, appender: files.makeAppender())
         } catch {
-            log.checkpointEnded(number, isComplete: false)
+            failed(number, error, log)
             return nil
         }
+    }
+
+    private func failed(_ number: Int, _ error: DiskError, _ log: NodeLog) {
+        log.checkpointEnded(number, isComplete: false)
+        guard error.isFull else { return }
+        let bytes = checkpointBytes(log)
+        log.shortage.withLock { $0 = (bytes, surroundings.now + Self.retryMilliseconds) }
+    }
+
+    /// All shards have left that were to leave, and the disk still has their records. A restore from it would bring
+    /// back keys that their new nodes delete.
+    private func hasGivenShardsAway(_ log: NodeLog) -> Bool {
+        let outdated = log.outdatedShards
+        guard !outdated.isEmpty, let map = replication.withLock({ $0.map }) else { return false }
+        let isForeign = { (shard: Int) in !map.members(of: shard).contains(self.name) }
+        return outdated.contains(where: isForeign)
+            && !(1...shardCount).contains { table[$0].storeAddress != 0 && isForeign($0) }
     }
 
     /// About what the records take on the disk. The keys of tombstones are not counted anywhere, so they are guessed.

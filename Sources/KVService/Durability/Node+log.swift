@@ -69,15 +69,23 @@ extension Node {
     /// What is wrong with the disk, in words; nil = nothing.
     var diskProblem: String? {
         guard let log else { return nil }
+        let shortage = log.shortage.withLock { $0 }.map {
+            "the disk of \(name) has no room for a checkpoint of \($0.bytes >> 20 + 1) MiB: make room, but remove none of its files"
+        }
         switch log.records.state {
-        case .healthy: break
-        case .incomplete:
-            return "the disk of \(name) lacks records that were not written in time; the next checkpoint repairs that"
+        case .healthy: return isDiskStalled(log) ? "the disk of \(name) is \(diskDelay(log) / 1000) s behind" : shortage
+        case .incomplete(let reason):
+            return shortage ?? "the disk of \(name) lacks records (\(reason)); the next checkpoint repairs that"
         case .full: return "the disk of \(name) is full: durable writes are refused; make room"
         case .failed(let reason): return "the disk of \(name) fails, and durable writes are refused: \(reason)"
         }
-        let behind = log.records.backlog(now: surroundings.now).milliseconds
-        return behind > 5000 ? "the disk of \(name) is \(behind / 1000) s behind" : nil
+    }
+
+    /// It has flushed nothing for longer than a durable write waits.
+    func isDiskStalled(_ log: NodeLog) -> Bool { diskDelay(log) > 5000 }
+
+    private func diskDelay(_ log: NodeLog) -> UInt64 {
+        log.records.backlog(now: surroundings.now).milliseconds
     }
 }
 

@@ -59,6 +59,8 @@ final class NodeLog: Sendable {
     let slices = Mutex(CheckpointSlices())
     /// The memory of all records when they were last counted for `NodeNote.recordCounts`.
     let countedAtBytes = Atomic(0)
+    /// The size of the last checkpoint if it did not fit, and when the next one may begin.
+    let shortage = Mutex<(bytes: Int, retryAt: UInt64)?>(nil)
     /// The operator has been told that the disk lacks records.
     let isReported = Atomic(false)
     private let state: Mutex<State>
@@ -186,6 +188,8 @@ final class NodeLog: Sendable {
     /// The node has given up records of a shard that are still on its disk. If it gets the shard again, they must not
     /// come back.
     func outdate(_ shard: Int) { state.withLock { $0.outdated[shard] = $0.checkpointCount + 1 } }
+
+    var outdatedShards: [Int] { state.withLock { Array($0.outdated.keys) } }
 
     // MARK: Checkpoints
 

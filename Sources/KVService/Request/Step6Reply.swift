@@ -152,7 +152,8 @@ extension NodeHandler {
         guard let log = node.log, others?.withoutDisk.isEmpty ?? true else { return .noDisk(shard: shard) }
         guard isDurable(mutation) else { return nil }
         let state = log.records.state
-        if !(mutation.pointee.kind == .live ? state.takesLiveRecords : state.takesTombstones) { return .diskFails }
+        let isTaken = mutation.pointee.kind == .live ? state.takesLiveRecords : state.takesTombstones
+        if !isTaken || node.isDiskStalled(log) { return .diskFails }
         return others?.withFailingDisk.isEmpty ?? true ? nil : .noDisk(shard: shard)
     }
 

@@ -83,10 +83,10 @@ private final class BackupWriter {
         do {
             disk = try FileDisk(path: directory, creates: true)
             guard try disk.names().isEmpty else { throw CommandFailure("it is not empty") }
-            let recovery = try Recovery(
-                disk: disk,
-                identity: LogIdentity(cluster: cluster, node: LogIdentity.backupNode)
-            )
+            var configuration = RecordLog.Configuration()
+            configuration.reservedSegments = 0
+            let identity = LogIdentity(cluster: cluster, node: LogIdentity.backupNode)
+            let recovery = try Recovery(disk: disk, identity: identity, configuration: configuration)
             while recovery.loadNext({ _ in }) {}
             log = try recovery.start(now: 0)
             appender = log.makeAppender()
