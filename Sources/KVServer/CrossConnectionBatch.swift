@@ -93,12 +93,12 @@ extension ServerLoop {
         }
         // Beside a closure that may change the loop, what the loop owns would be counted as used.
         Unmanaged.passUnretained(output)._withUnsafeGuaranteedRef { output in
-            handler.handleEach(crossConnectionBatch.requests, now: now, output: output) { index in
+            handler.handleEach(crossConnectionBatch.requests, now: now, output: output) { index, lateBytes in
                 let connection = crossConnectionBatch[index].connection
                 if !connection.pointee.input.isEmpty { connection.pointee.input.clear() }
                 if output.count == 0 {
                     connection.pointee.protocolState.owedCount += 1
-                    owe(connection, answers: 1, bytes: crossConnectionBatch[index].bytes.count + handler.lateBytes)
+                    owe(connection, answers: 1, bytes: crossConnectionBatch[index].bytes.count + lateBytes)
                     return finishOwing(connection)
                 }
                 finish(connection)

@@ -103,8 +103,8 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// How many requests it has taken whose answers come through `LateAnswers`, in all.
     var lateCount: Int { get }
 
-    /// The stored bytes that the late answers of the last batch hold or wait for; in `handleEach`, of the last request.
-    /// They count as output does, because a small request may stand for a large value.
+    /// The stored bytes that the late answers of the last batch hold or wait for. They count as output does,
+    /// because a small request may stand for a large value.
     var lateBytes: Int { get }
 
     /// Begins to answer a request that may take long. The payload holds for the call.
@@ -112,12 +112,12 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)?
 
     /// Answers `requests` in order, each of which came alone on a connection of its own. `answered` is called behind
-    /// each with its index, and takes its RESPONSE frame out of `output`.
+    /// each with its index and its `lateBytes`, and takes its RESPONSE frame out of `output`.
     func handleEach(
         _ requests: UnsafeBufferPointer<RequestFrame>,
         now: UInt64,
         output: OutputBuffer,
-        answered: (Int) -> Void
+        answered: (_ index: Int, _ lateBytes: Int) -> Void
     )
 
     /// What a new connection is told.
@@ -165,12 +165,12 @@ extension RequestHandler {
         _ requests: UnsafeBufferPointer<RequestFrame>,
         now: UInt64,
         output: OutputBuffer,
-        answered: (Int) -> Void
+        answered: (_ index: Int, _ lateBytes: Int) -> Void
     ) {
         for index in requests.indices {
             let request = UnsafeBufferPointer(rebasing: requests[index...index])
             _ = handle(request, now: now, outputLimit: .max, output: output)
-            answered(index)
+            answered(index, lateBytes)
         }
     }
 }

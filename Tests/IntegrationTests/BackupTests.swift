@@ -30,7 +30,7 @@ extension ProcessTests {
             let again = try await shardkv("backup", backup, "--shardmap", source.mapPath)
             #expect(again.exitCode == 2 && again.errors.contains("not empty"), "\(again)")
             let check = try await shardkv("log", "check", backup)
-            #expect(check.exitCode == 0 && check.text.contains("whole"), "\(check)")
+            #expect(check.exitCode == 0 && check.text.contains("intact"), "\(check)")
 
             let target = try Cluster(nodes: 2, shards: [[1], [2], [1, 2], [2], [1]])
             try await target.waitReady()

@@ -124,7 +124,7 @@ extension ProcessTests {
             for node in cluster.nodes {
                 let row = try #require(well[node])
                 #expect(row.contains("127.0.0.1:\(cluster.port(node))"), "\(row)")
-                #expect(row.contains(/live +[0-9a-f]{32} +never +\d+\.\d\dms +well/), "\(row)")
+                #expect(row.contains(/live +[0-9a-f]{32} +never +\d+\.\d\dms +healthy/), "\(row)")
             }
             #expect(well["next"]?.contains("the cheaper of two random replicas, cost") == true, "\(well)")
 

@@ -71,7 +71,7 @@ import Testing
         try log.checkpoint([Row("kept", "v", at: 1)])
         while log.tidy() {}
         let sparesBefore = try disk.names().filter { $0.hasPrefix("spare") }
-        write("new", 120)
+        write("new", 40)
         let sparesAfter = try disk.names().filter { $0.hasPrefix("spare") }
         #expect(sparesBefore.count == 4 && Set(sparesAfter).isStrictSubset(of: sparesBefore))
         let loaded = try reload()

@@ -114,7 +114,7 @@ final class Server {
             var answers: [[(header: FrameHeader, payload: [UInt8])]] = []
             output.clear()
             frames.withUnsafeBufferPointer {
-                handler.handleEach($0, now: now, output: output) { index in
+                handler.handleEach($0, now: now, output: output) { index, _ in
                     precondition(index == answers.count, "in order, each once")
                     answers.append(Self.frames(output.bytes))
                     output.clear()

@@ -54,19 +54,18 @@ import Testing
 
     /// R14: what a node had of a shard before it left must not return.
     @Test(arguments: [false, true]) func aShardThatReturnsHasNothingOld(isRuleOff: Bool) throws {
-        let (cluster, _) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
+        let (cluster, both) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
             $0.hasDisks = true
             $0.ablations = isRuleOff ? [.kept] : []
             $0.unaskedCheckpoints = ["n1"]
         }
         #expect(cluster.set("key", "value", on: "n1") == "done")
-        let alone = try makeMap([["n1"]])
-        cluster.publish(alone)
-        #expect(cluster.run(atMost: 10_000) { cluster.isSettled(alone) }, story(cluster))
+        cluster.hang("n2")
+        cluster.run(milliseconds: 5000)
         #expect(cluster.delete("key", on: "n1") == "done")
         cluster.run(milliseconds: 100_000)
-        let both = try makeMap([["n1", "n2"]])
-        cluster.publish(both)
+        cluster.resume("n2")
+        cluster.run(milliseconds: 3000)
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(both) }, story(cluster))
         cluster.cutPower(["n1", "n2"])
         restart(cluster, ["n1", "n2"])

@@ -59,7 +59,7 @@ package final class GuardedHandler: RequestHandler {
         _ requests: UnsafeBufferPointer<RequestFrame>,
         now: UInt64,
         output: OutputBuffer,
-        answered: (Int) -> Void
+        answered: (_ index: Int, _ lateBytes: Int) -> Void
     ) {
         var next = 0
         while next < requests.count {
@@ -67,10 +67,10 @@ package final class GuardedHandler: RequestHandler {
             let count = countAllowed(requests[first...])
             if count == 0 {
                 answer(requests[first], to: output)
-                answered(first)
+                answered(first, 0)
             } else {
                 let allowed = UnsafeBufferPointer(rebasing: requests[first..<first + count])
-                handler.handleEach(allowed, now: now, output: output) { answered(first + $0) }
+                handler.handleEach(allowed, now: now, output: output) { answered(first + $0, $1) }
             }
             next += max(1, count)
         }

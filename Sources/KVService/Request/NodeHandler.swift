@@ -127,7 +127,7 @@ package final class NodeHandler: RequestHandler {
         _ requests: UnsafeBufferPointer<RequestFrame>,
         now: UInt64,
         output: OutputBuffer,
-        answered: (Int) -> Void
+        answered: (_ index: Int, _ lateBytes: Int) -> Void
     ) {
         readSection.begin()
         defer { readSection.end() }
@@ -139,7 +139,7 @@ package final class NodeHandler: RequestHandler {
             for index in 0..<count {
                 progress.pointee.lateBytes = 0
                 answer(index, requests.baseAddress! + first + index, since: start, now: now, output: output)
-                answered(first + index)
+                answered(first + index, progress.pointee.lateBytes)
             }
             first += count
         }

@@ -33,7 +33,7 @@ extension NodeHandler {
             return .replicaFull(shard: shard)
         }
         let isDurable = isDurable(mutation)
-        if isDurable || mutation.pointee.durability == .logged, let refusal = refusalByDisks(mutation, shard) {
+        if isDurable || namesLogged(mutation), let refusal = refusalByDisks(mutation, shard) {
             target.pointee.stripe.unlock()
             return refusal
         }
@@ -79,7 +79,17 @@ extension NodeHandler {
     /// Whether its answer waits for the disks.
     @inline(__always)
     func isDurable(_ mutation: UnsafePointer<MutationView>) -> Bool {
-        mutation.pointee.durability == .ofServer ? isDurableByDefault : mutation.pointee.durability == .durable
+        switch mutation.pointee.durability {
+        case .ofServer: isDurableByDefault
+        case .durable: true
+        case .logged, .memory: false
+        }
+    }
+
+    /// `==` would be a call into another module.
+    @inline(__always)
+    private func namesLogged(_ mutation: UnsafePointer<MutationView>) -> Bool {
+        if case .logged = mutation.pointee.durability { true } else { false }
     }
 
     /// Versions of the last year that is allowed are given out one by one, so that each key can be written again.

@@ -54,7 +54,7 @@ MUTATIONS = [
     Mutation(
         "answers are matched by their order",
         "noise",
-        'reply v: the reply is "\\"\\\\x01',
+        'the reply is "\\"\\\\x01',
         "connection.py",
         "answer, timer = self._calls.pop(frame.request_id, (None, None))",
         "answer, timer = self._calls.pop(next(iter(self._calls), 0), (None, None))",
