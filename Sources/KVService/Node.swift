@@ -47,11 +47,11 @@ package final class Node: Sendable {
     let reigns: Mutex<[Reign]>
     let pacer: Mutex<CopyPacer>
     /// What is on its way to other replicas.
-    let spreadingBytes = Atomic(0)
+    let broadcastBytes = Atomic(0)
     /// Of the writes that it is forwarding.
-    let carriedBytes = Atomic(0)
-    let spreading = Mutex(Spreading())
-    /// For writes that are carried to another node.
+    let forwardedBytes = Atomic(0)
+    let underWay = Mutex(Broadcasts())
+    /// For writes that are forwarded to another node.
     let stamper: Mutex<VersionStamper>
     private let handlerCount = Atomic<Int>(0)
     private let generations: Mutex<[UInt64]>

@@ -50,7 +50,9 @@ struct SecurityTests {
         let certificates = try Self.certificates.get()
         let files = TLSFiles(certificate: certificates.certificate("n1"), key: certificates.key("n1"))
         let credentials = try TLSCredentials(files, role: .server(needsCertificate: false))
-        let server = try GRPCTestServer { ($0.listener.credentials, $0.maxConnections, $0.threadCount) = (credentials, 1, 1) }
+        let server = try GRPCTestServer {
+            ($0.listener.credentials, $0.maxConnections, $0.threadCount) = (credentials, 1, 1)
+        }
         let clients = try (0..<2).map { _ in
             let client = try HTTP2Probe(server.address)
             #expect(client.answer(to: client.send("/grpc.health.v1.Health/Check", [])).messages == [[8, 1]])

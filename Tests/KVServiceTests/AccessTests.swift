@@ -158,7 +158,7 @@ struct AccessTests {
             let output = OutputBuffer()
             var refused: [Int] = []
             requests.withUnsafeBufferPointer {
-                guarded.handler.handleEach($0, now: guarded.server.now, output: output) { index in
+                guarded.handler.handleEach($0, now: guarded.server.now, output: output) { index, _ in
                     if FrameHeader(reading: output.bytes.baseAddress!).code != 0 { refused.append(index) }
                     output.clear()
                 }

@@ -53,7 +53,7 @@ extension Node {
         }
         guard case .success(let record) = found else { return completion(found) }
         if now < table.readsUntil(shard), record?.isCommitted ?? true { return completion(found) }
-        @Sendable func end(_ outcome: Spread.Outcome) {
+        @Sendable func end(_ outcome: Broadcast.Outcome) {
             switch outcome {
             case .committed, .committedInMemory: completion(found)
             case .moved: completion(.failure(notReady(shard)))
@@ -61,9 +61,9 @@ extension Node {
         }
         // Without a lease only acknowledgements count that came after the question.
         if let record, now < table.readsUntil(shard) {
-            if let spread = spread(record, of: shard, end) { self.spread([spread]) }
+            if let broadcast = broadcast(record, of: shard, end) { self.broadcast([broadcast]) }
         } else {
-            spread([Spread(shard: shard, record: record, end)])
+            broadcast([Broadcast(shard: shard, record: record, end)])
         }
     }
 

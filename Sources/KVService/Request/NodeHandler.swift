@@ -27,12 +27,12 @@ package final class NodeHandler: RequestHandler {
     /// `Ablation.versions`
     let ignoresVersions: Bool
     /// Records of the batch that go to other replicas when it is over.
-    var spreads: [Spread] {
-        get { storedSpreads.pointee }
-        _modify { yield &storedSpreads.pointee }
+    var broadcasts: [Broadcast] {
+        get { storedBroadcasts.pointee }
+        _modify { yield &storedBroadcasts.pointee }
     }
     /// Looked at in every pass: behind a pointer that costs no check of exclusive access.
-    private let storedSpreads = UnsafeMutablePointer<[Spread]>.allocate(capacity: 1)
+    private let storedBroadcasts = UnsafeMutablePointer<[Broadcast]>.allocate(capacity: 1)
     let meter: RequestMeter
     /// What changes with each batch.
     struct Progress {
@@ -71,14 +71,14 @@ package final class NodeHandler: RequestHandler {
         }
         readSection = node.reclamation.makeReadSection()
         stamper = VersionStamper(writer: VersionStamper.writer(index + 1, of: node.process))
-        storedSpreads.initialize(to: [])
+        storedBroadcasts.initialize(to: [])
         progress.initialize(to: Progress())
     }
 
     deinit {
         staged.deallocate()
-        storedSpreads.deinitialize(count: 1)
-        storedSpreads.deallocate()
+        storedBroadcasts.deinitialize(count: 1)
+        storedBroadcasts.deallocate()
         progress.deallocate()
     }
 
@@ -148,14 +148,14 @@ package final class NodeHandler: RequestHandler {
 
     @inline(__always)
     private func endBatch() {
-        if !spreads.isEmpty { spread() }
+        if !broadcasts.isEmpty { broadcast() }
         if progress.pointee.flushGroup != nil { closeFlushGroup() }
     }
 
-    private func spread() {
-        let batch = spreads
-        spreads = []
-        node.spread(batch)
+    private func broadcast() {
+        let batch = broadcasts
+        broadcasts = []
+        node.broadcast(batch)
     }
 
     package func hello(connection: UInt64, now: UInt64) -> Hello {

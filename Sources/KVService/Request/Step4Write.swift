@@ -25,7 +25,7 @@ extension NodeHandler {
         guard word.isPrimary, view == View.Number.none || view == node.table.view(of: shard) else {
             target.pointee.stripe.unlock()
             if view != View.Number.none { return .wrongView(shard: shard) }
-            carry(mutation, of: shard, request, now: now)
+            forward(mutation, of: shard, request, now: now)
             return nil
         }
         if word.isFull && mutation.pointee.kind == .live {

@@ -36,12 +36,12 @@ extension NodeHandler {
             if isAlone, let ordinal { return node.finish(address(of: request.pointee), response, appender, ordinal) }
             bring(record, mutation, of: shard, response, ordinal: ordinal, request, now: now)
         case .unclear:
-            let write = carried(mutation, of: shard, request, now: now)
+            let write = forwarded(mutation, of: shard, request, now: now)
             node.resolve(write.request.key, of: shard, deadline: write.deadline) { [node] result in
                 switch result {
                 case .failure(let error): write.address.send(error)
                 // It may hold by now.
-                case .success(let record) where write.request.condition.holds(for: record): node.carry(write)
+                case .success(let record) where write.request.condition.holds(for: record): node.forward(write)
                 case .success(let record):
                     let version = record?.kind == .live ? record?.version ?? .none : .none
                     write.address.send(MutationResponse(current: version, isConditionFailed: true))
@@ -65,12 +65,12 @@ extension NodeHandler {
         if isAlone || now < node.table.readsUntil(shard) {
             return writer.response(request.pointee.requestID, response, to: output)
         }
-        var write = carried(mutation, of: shard, request, now: now)
+        var write = forwarded(mutation, of: shard, request, now: now)
         write.request.version = version
         node.resolve(write.request.key, of: shard, deadline: write.deadline) { [node, write] result in
             switch result {
             case .failure(let error): write.address.send(error)
-            case .success(let record) where record?.kind == .live: node.carry(write)
+            case .success(let record) where record?.kind == .live: node.forward(write)
             case .success: write.address.send(response)
             }
         }
@@ -87,14 +87,14 @@ extension NodeHandler {
     ) {
         let address = address(of: request.pointee)
         let ordinal = again(mutation, record)
-        let spread = node.spread(record, of: shard, isDurable: ordinal != nil) { [node, appender] outcome in
+        let broadcast = node.broadcast(record, of: shard, isDurable: ordinal != nil) { [node, appender] outcome in
             guard outcome == .committed else { return address.send(node.notReady(shard)) }
             guard let ordinal, let appender, let log = node.log else { return address.send(response) }
             log.whenDurable(appender, ordinal) { isDurable in
                 if isDurable { address.send(response) } else { address.send(node.notReady(shard)) }
             }
         }
-        if let spread { spreads.append(spread) }
+        if let broadcast { broadcasts.append(broadcast) }
     }
 
     /// A record is in place here, and is brought to the other replicas if there are any.
@@ -171,7 +171,7 @@ extension NodeHandler {
         let isDelete = mutation.pointee.kind == .deleted
         let (condition, withVersion) = (mutation.pointee.condition, mutation.pointee.withVersion)
         let durability = ordinal == nil ? mutation.pointee.durability : .durable
-        let spread = node.spread(record, of: shard, isDurable: ordinal != nil) { [node, appender] outcome in
+        let broadcast = node.broadcast(record, of: shard, isDurable: ordinal != nil) { [node, appender] outcome in
             switch outcome {
             case .committed:
                 if let ordinal { return node.finish(address, response, appender, ordinal) }
@@ -189,8 +189,8 @@ extension NodeHandler {
                 withVersion: withVersion
             )
             request.durability = durability
-            node.carry(
-                CarriedWrite(
+            node.forward(
+                ForwardedWrite(
                     shard: shard,
                     request: request,
                     isDelete: isDelete,
@@ -202,34 +202,34 @@ extension NodeHandler {
                 )
             )
         }
-        if let spread { spreads.append(spread) }
+        if let broadcast { broadcasts.append(broadcast) }
     }
 
     // MARK: Writes for the primary
 
     @inline(never)
-    func carry(
+    func forward(
         _ mutation: UnsafePointer<MutationView>,
         of shard: Int,
         _ request: UnsafePointer<RequestFrame>,
         now: UInt64
     ) {
-        guard node.mayCarry else { return address(of: request.pointee).send(Overload.error) }
-        node.carry(carried(mutation, of: shard, request, now: now))
+        guard node.mayForward else { return address(of: request.pointee).send(Overload.error) }
+        node.forward(forwarded(mutation, of: shard, request, now: now))
     }
 
-    private func carried(
+    private func forwarded(
         _ mutation: UnsafePointer<MutationView>,
         of shard: Int,
         _ request: UnsafePointer<RequestFrame>,
         now: UInt64
-    ) -> CarriedWrite {
+    ) -> ForwardedWrite {
         let expiresAt = TimeToLive.deadline(
             stamped: mutation.pointee.expiresAt,
             ttlMilliseconds: mutation.pointee.ttlMilliseconds,
             now: now
         )
-        var carried = SetRequest(
+        var forwarded = SetRequest(
             key: Array(mutation.pointee.key),
             value: Array(mutation.pointee.value),
             version: mutation.pointee.version,
@@ -237,16 +237,16 @@ extension NodeHandler {
             condition: mutation.pointee.condition,
             withVersion: mutation.pointee.withVersion
         )
-        carried.durability = mutation.pointee.durability
-        var author: CarriedWrite.Author = mutation.pointee.view == View.Number.none ? .client : .clientWithView
+        forwarded.durability = mutation.pointee.durability
+        var author: ForwardedWrite.Author = mutation.pointee.view == View.Number.none ? .client : .clientWithView
         // With a version a retry does no harm.
-        if carried.version.isNone {
-            carried.version = stamper.stamp(now: now, above: .none, isConditional: !carried.condition.isNone)
+        if forwarded.version.isNone {
+            forwarded.version = stamper.stamp(now: now, above: .none, isConditional: !forwarded.condition.isNone)
             author = .thisNode
         }
-        return CarriedWrite(
+        return ForwardedWrite(
             shard: shard,
-            request: carried,
+            request: forwarded,
             isDelete: mutation.pointee.kind == .deleted,
             expiresAt: expiresAt,
             began: now - min(now, UInt64(mutation.pointee.inDoubtMilliseconds)),
@@ -254,8 +254,8 @@ extension NodeHandler {
             address: address(of: request.pointee),
             isInDoubt: mutation.pointee.inDoubtMilliseconds > 0,
             author: author,
-            booking: CarriedWrite.Booking(
-                bytes: carried.maxEncodedBytes,
+            booking: ForwardedWrite.Booking(
+                bytes: forwarded.maxEncodedBytes,
                 of: presence(request.pointee.connection),
                 at: node
             )

@@ -54,12 +54,12 @@ final class EchoHandler: RequestHandler {
         _ requests: UnsafeBufferPointer<RequestFrame>,
         now: UInt64,
         output: OutputBuffer,
-        answered: (Int) -> Void
+        answered: (Int, Int) -> Void
     ) {
         if requests.count > 1 { counters.crossConnectionBatch.add(requests.count, ordering: .relaxed) }
         for index in requests.indices {
             _ = handle(UnsafeBufferPointer(rebasing: requests[index...index]), now: now, outputLimit: 1, output: output)
-            answered(index)
+            answered(index, 0)
         }
     }
 

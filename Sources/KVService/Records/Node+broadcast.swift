@@ -14,55 +14,59 @@ extension Node {
     /// The size at which a message ends, unless its only record is larger.
     private var messageBytes: Int { min(256 << 10, limits.maxPayloadBytes - StoreRequest.partBytes) }
 
-    func spread(_ spreads: [Spread]) {
-        var batches = NodeLists<Spread.Round>()
-        for spread in spreads {
-            guard let (view, others) = followers(of: spread.shard) else {
-                end([spread], isCommitted: false)
+    func broadcast(_ broadcasts: [Broadcast]) {
+        var batches = NodeLists<Broadcast.Round>()
+        for broadcast in broadcasts {
+            guard let (view, others) = followers(of: broadcast.shard) else {
+                end([broadcast], isCommitted: false)
                 continue
             }
-            batches.append(spread.begin(view: view, others: others), for: others)
-            if others.isEmpty { end([spread], isCommitted: true) }
+            batches.append(broadcast.begin(view: view, others: others), for: others)
+            if others.isEmpty { end([broadcast], isCommitted: true) }
         }
         for (name, rounds) in batches.lists { store(rounds, at: name) }
     }
 
-    /// Spreads a record that others may wait for too.
-    func spread(
+    /// Broadcasts a record that others may wait for too.
+    func broadcast(
         _ record: Record,
         of shard: Int,
         isDurable: Bool = false,
-        _ completion: @escaping @Sendable (Spread.Outcome) -> Void
-    ) -> Spread? {
-        let key = Spreading.key(of: record)
-        return spreading.withLock { spreading in
+        _ completion: @escaping @Sendable (Broadcast.Outcome) -> Void
+    ) -> Broadcast? {
+        let key = Broadcasts.key(of: record)
+        return underWay.withLock { underWay in
             // A reader does not wait for disks.
-            if let running = spreading.running[key], running.isDurable == isDurable,
+            if let running = underWay.running[key], running.isDurable == isDurable,
                 running.record?.version == record.version, running.record?.key == record.key, running.join(completion)
             {
                 return nil
             }
-            let spread = Spread(shard: shard, record: record, isDurable: isDurable, completion)
-            spreading.running[key] = spread
-            return spread
+            let broadcast = Broadcast(shard: shard, record: record, isDurable: isDurable, completion)
+            underWay.running[key] = broadcast
+            return broadcast
         }
     }
 
-    private func store(_ rounds: [Spread.Round], at name: String) {
+    private func store(_ rounds: [Broadcast.Round], at name: String) {
         var rounds = rounds
         // What waits for a disk holds up nothing else.
-        let durable = rounds.partition(by: \.spread.needsDisks)
+        let durable = rounds.partition(by: \.broadcast.needsDisks)
         rounds[..<durable].forEachPart(ofAtMost: messageBytes, \.bytes) { store($0, at: name, isDurable: false) }
         rounds[durable...].forEachPart(ofAtMost: messageBytes, \.bytes) { store($0, at: name, isDurable: true) }
     }
 
-    private func store(_ rounds: ArraySlice<Spread.Round>, at name: String, isDurable: Bool) {
+    private func store(_ rounds: ArraySlice<Broadcast.Round>, at name: String, isDurable: Bool) {
         let now = surroundings.now
         var request = StoreRequest(
             entries: rounds.map {
-                StoreRequest.Entry(shard: $0.spread.shard, view: $0.view, record: $0.spread.record?.leaving(now: now))
+                StoreRequest.Entry(
+                    shard: $0.broadcast.shard,
+                    view: $0.view,
+                    record: $0.broadcast.record?.leaving(now: now)
+                )
             },
-            committed: spreading.withLock { $0.committed.remove(name) },
+            committed: underWay.withLock { $0.committed.remove(name) },
             isDurable: isDurable
         )
         if request.maxEncodedBytes > messageBytes {
@@ -70,20 +74,20 @@ extension Node {
             request.committed = []
         }
         let bytes = rounds.reduce(0) { $0 + $1.bytes }
-        let isLarge = spreadingBytes.add(bytes, ordering: .relaxed).newValue > Self.bulkBytes
+        let isLarge = broadcastBytes.add(bytes, ordering: .relaxed).newValue > Self.bulkBytes
         let timeout = isLarge ? times.bulk : isDurable ? times.flush : times.silence
         if timeout > times.silence { watchView(of: Array(rounds), until: now + timeout) }
         surroundings.send(request, to: name, timeoutMilliseconds: UInt32(timeout)) { result in
-            self.spreadingBytes.subtract(bytes, ordering: .relaxed)
+            self.broadcastBytes.subtract(bytes, ordering: .relaxed)
             switch result {
             case .success(let response):
                 let places = Set(response.refused)
-                var (done, refused) = ([Spread](), [Spread.Round]())
+                var (done, refused) = ([Broadcast](), [Broadcast.Round]())
                 for (place, round) in rounds.enumerated() {
                     if places.contains(place) {
                         refused.append(round)
                     } else if round.acknowledge() {
-                        done.append(round.spread)
+                        done.append(round.broadcast)
                     }
                 }
                 self.end(done, isCommitted: true)
@@ -93,20 +97,20 @@ extension Node {
                 // R8: a replica that answers heartbeats, but takes no records, is dropped all the same.
                 let isStuck = error.code == .deadlineExceeded || error.code == .invalidArgument
                 if isStuck, !open.isEmpty { self.step(.unanswered(node: name)) }
-                if isDurable, error.code == .failedPrecondition { for round in open { round.spread.goOnInMemory() } }
+                if isDurable, error.code == .failedPrecondition { for round in open { round.broadcast.goOnInMemory() } }
                 self.storeAgain(open, at: name)
             }
         }
     }
 
     /// After a moment: the replica may not know the view yet, or the view may change.
-    private func storeAgain(_ rounds: [Spread.Round], at name: String) {
+    private func storeAgain(_ rounds: [Broadcast.Round], at name: String) {
         guard !rounds.isEmpty else { return }
         surroundings.after(milliseconds: Self.retryMilliseconds) { self.store(self.renewOutdated(rounds), at: name) }
     }
 
     /// A flush or a large value may take longer than a failover: records do not wait for a replica that is dropped.
-    private func watchView(of rounds: [Spread.Round], until end: UInt64) {
+    private func watchView(of rounds: [Broadcast.Round], until end: UInt64) {
         guard !rounds.isEmpty, surroundings.now < end else { return }
         surroundings.after(milliseconds: times.heartbeat / 4) {
             self.watchView(of: self.renewOutdated(rounds), until: end)
@@ -115,37 +119,37 @@ extension Node {
 
     /// R2: records whose view has changed begin anew.
     /// - Returns: the rounds that go on.
-    private func renewOutdated(_ rounds: [Spread.Round]) -> [Spread.Round] {
-        spread(rounds.filter { $0.isOpen && followers(of: $0.spread.shard)?.view != $0.view }.map(\.spread))
+    private func renewOutdated(_ rounds: [Broadcast.Round]) -> [Broadcast.Round] {
+        broadcast(rounds.filter { $0.isOpen && followers(of: $0.broadcast.shard)?.view != $0.view }.map(\.broadcast))
         return rounds.filter(\.isOpen)
     }
 
-    private func end(_ spreads: [Spread], isCommitted: Bool) {
-        guard !spreads.isEmpty else { return }
+    private func end(_ broadcasts: [Broadcast], isCommitted: Bool) {
+        guard !broadcasts.isEmpty else { return }
         var notices: [StoreRequest.Committed] = []
-        notices.reserveCapacity(spreads.count)
-        let mustPlan = spreading.withLock { spreading in
-            for spread in spreads {
-                guard let record = spread.record else { continue }
-                spreading.running[Spreading.key(of: record)] = nil
+        notices.reserveCapacity(broadcasts.count)
+        let mustPlan = underWay.withLock { underWay in
+            for broadcast in broadcasts {
+                guard let record = broadcast.record else { continue }
+                underWay.running[Broadcasts.key(of: record)] = nil
                 guard isCommitted else { continue }
-                let notice = StoreRequest.Committed(shard: spread.shard, key: record.key, version: record.version)
+                let notice = StoreRequest.Committed(shard: broadcast.shard, key: record.key, version: record.version)
                 notices.append(notice)
-                spreading.committed.append(notice, for: spread.others)
+                underWay.committed.append(notice, for: broadcast.others)
             }
-            defer { spreading.isFlushPlanned = true }
-            return !spreading.isFlushPlanned
+            defer { underWay.isFlushPlanned = true }
+            return !underWay.isFlushPlanned
         }
         commit(notices)
-        for spread in spreads { spread.end(isCommitted: isCommitted) }
+        for broadcast in broadcasts { broadcast.end(isCommitted: isCommitted) }
         if mustPlan { surroundings.after(milliseconds: Self.flushMilliseconds) { self.flushCommitted() } }
     }
 
     private func flushCommitted() {
-        let notices = spreading.withLock { spreading in
-            spreading.isFlushPlanned = false
-            defer { spreading.committed = NodeLists() }
-            return spreading.committed
+        let notices = underWay.withLock { underWay in
+            underWay.isFlushPlanned = false
+            defer { underWay.committed = NodeLists() }
+            return underWay.committed
         }
         for (name, committed) in notices.lists { tell(name, committed: committed) }
     }
@@ -188,7 +192,7 @@ extension Node {
                     records.append(Record($0, now: now))
                 }
             }
-            spread(records.compactMap { spread($0, of: shard) { _ in } })
+            broadcast(records.compactMap { broadcast($0, of: shard) { _ in } })
             if let next { surroundings.after(milliseconds: 1) { settle(from: next) } }
         }
         settle(from: .start)

@@ -5,7 +5,7 @@ import Synchronization
 
 /// A write that this node takes to the primary for a client that knows no views, or whose primary has changed under
 /// way.
-struct CarriedWrite: Sendable {
+struct ForwardedWrite: Sendable {
     /// Who chose its version. Only that one knows all attempts, and so may choose another (R4).
     enum Author {
         case thisNode
@@ -41,10 +41,10 @@ struct CarriedWrite: Sendable {
             self.node = node
             // With its closures and its place in a connection.
             self.bytes = bytes + 512
-            node.carriedBytes.add(self.bytes, ordering: .relaxed)
+            node.forwardedBytes.add(self.bytes, ordering: .relaxed)
         }
 
-        deinit { node.carriedBytes.subtract(bytes, ordering: .relaxed) }
+        deinit { node.forwardedBytes.subtract(bytes, ordering: .relaxed) }
     }
 }
 
@@ -57,17 +57,17 @@ extension Node {
     private static let retryMilliseconds: UInt64 = 10
 
     /// The writes that it is forwarding leave room for another one.
-    var mayCarry: Bool {
-        carriedBytes.load(ordering: .relaxed) < (pool.limitBytes == 0 ? 256 << 20 : max(1 << 20, pool.limitBytes / 8))
+    var mayForward: Bool {
+        forwardedBytes.load(ordering: .relaxed) < (pool.limitBytes == 0 ? 256 << 20 : max(1 << 20, pool.limitBytes / 8))
     }
 
     /// Follows the rules for a simple client (docs/replication.md): the same stamp as long as an attempt is in doubt.
-    func carry(_ write: CarriedWrite) {
+    func forward(_ write: ForwardedWrite) {
         if write.booking?.client.hasLeft.load(ordering: .relaxed) == true { return giveUp(write, "its client left") }
         let now = surroundings.now
         guard now < write.deadline else { return giveUp(write, "the shard's primary did not answer in time") }
         guard let view = view(of: write.shard), view.number > 0, let primary = view.members.first else {
-            return carryLater(write)
+            return forwardLater(write)
         }
         var write = write
         write.request.view = view.number
@@ -86,17 +86,19 @@ extension Node {
             )
             request.durability = write.request.durability
             request.inDoubtMilliseconds = write.request.inDoubtMilliseconds
-            surroundings.send(request, to: primary.node, timeoutMilliseconds: timeout) { self.carried(sent, $0) }
+            surroundings.send(request, to: primary.node, timeoutMilliseconds: timeout) { self.forwarded(sent, $0) }
         } else {
-            surroundings.send(write.request, to: primary.node, timeoutMilliseconds: timeout) { self.carried(sent, $0) }
+            surroundings.send(write.request, to: primary.node, timeoutMilliseconds: timeout) {
+                self.forwarded(sent, $0)
+            }
         }
     }
 
-    private func carryLater(_ write: CarriedWrite) {
-        surroundings.after(milliseconds: Self.retryMilliseconds) { self.carry(write) }
+    private func forwardLater(_ write: ForwardedWrite) {
+        surroundings.after(milliseconds: Self.retryMilliseconds) { self.forward(write) }
     }
 
-    private func carried(_ write: CarriedWrite, _ result: Result<MutationResponse, RPCError>) {
+    private func forwarded(_ write: ForwardedWrite, _ result: Result<MutationResponse, RPCError>) {
         switch result {
         case .success(let response):
             let isRefused = response.isSuperseded || response.isConditionFailed
@@ -109,20 +111,20 @@ extension Node {
             next.request.version = stamper.withLock {
                 $0.stamp(now: surroundings.now, above: response.current, isConditional: isConditional)
             }
-            carry(next)
+            forward(next)
         case .failure(let error)
         where error.reason == .wrongView || error.reason == .notReady || error.reason == .notHosted:
-            carryLater(write)
+            forwardLater(write)
         case .failure(let error) where error.code == .unavailable || error.code == .deadlineExceeded:
             var next = write
             if error.reason == .indeterminate { next.isInDoubt = true }
-            carryLater(next)
+            forwardLater(next)
         case .failure(let error) where write.isInDoubt: giveUp(write, error.message)
         case .failure(let error): write.address.send(error)
         }
     }
 
-    private func giveUp(_ write: CarriedWrite, _ cause: String) {
+    private func giveUp(_ write: ForwardedWrite, _ cause: String) {
         write.address.send(
             RPCError(
                 write.isInDoubt ? .unknown : .unavailable,

@@ -5,7 +5,7 @@ import Synchronization
 /// A record on its way from the primary to all other replicas of its shard (R3).
 ///
 /// All acknowledgements are of one view: when that changes, the record begins anew (R2).
-final class Spread: Sendable {
+final class Broadcast: Sendable {
     enum Outcome: Sendable {
         /// All replicas have the record, or something newer: on their disks, if that was wanted.
         case committed
@@ -27,18 +27,18 @@ final class Spread: Sendable {
 
     /// The record's way to the replicas of one view.
     struct Round: Sendable {
-        let spread: Spread
+        let broadcast: Broadcast
         let view: UInt64
         fileprivate let number: Int
 
-        var bytes: Int { StoreRequest.partBytes + (spread.record?.bytes ?? 0) }
+        var bytes: Int { StoreRequest.partBytes + (broadcast.record?.bytes ?? 0) }
 
-        /// The spread has neither ended nor begun anew.
-        var isOpen: Bool { spread.state.withLock { !$0.isOver && $0.round == number } }
+        /// The broadcast has neither ended nor begun anew.
+        var isOpen: Bool { broadcast.state.withLock { !$0.isOver && $0.round == number } }
 
         /// One more replica has the record. True = it was the last one.
         func acknowledge() -> Bool {
-            spread.state.withLock { state in
+            broadcast.state.withLock { state in
                 guard !state.isOver, state.round == number else { return false }
                 state.missingCount -= 1
                 return state.missingCount == 0
@@ -84,7 +84,7 @@ final class Spread: Sendable {
             state.round += 1
             state.others = others
             state.missingCount = others.count
-            return Round(spread: self, view: view, number: state.round)
+            return Round(broadcast: self, view: view, number: state.round)
         }
     }
 
@@ -101,9 +101,9 @@ final class Spread: Sendable {
 }
 
 /// The records that a node is bringing to other replicas, and those that it has brought and they do not know of yet.
-struct Spreading: Sendable {
+struct Broadcasts: Sendable {
     /// By `key(of:)`. Of two records with the same number only the later one is here.
-    var running: [UInt64: Spread] = [:]
+    var running: [UInt64: Broadcast] = [:]
     /// To be told to each replica with the next records, or soon.
     var committed = NodeLists<StoreRequest.Committed>()
     var isFlushPlanned = false
