@@ -67,25 +67,25 @@ extension ProcessTests {
         @Test func forwardedWritesEndWithTheirClients() async throws {
             let cluster = try Cluster(
                 nodes: 2,
-                shards: [[2]],
+                shards: [[1, 2]],
                 options: ["--max-memory=128MiB", "--max-value-bytes=8MiB"]
             )
             try await cluster.waitReady()
-            cluster.server("n2").signal(SIGSTOP)
-            try cluster.writeMap([[2, 1]])
-            try await eventually("n1 joins") { try await cluster.get("k", "--node=n1").exitCode == 1 }
-            let before = residentBytes(cluster.server("n1").identifier)
+            let explained = try await shardkv("explain", "k", "--shardmap", cluster.mapPath).text
+            let (primary, other) = explained.contains("n1, n2; the first") ? ("n1", "n2") : ("n2", "n1")
+            let before = residentBytes(cluster.server(other).identifier)
             // A Set of k to 1 MiB of zeros, without a view, whose caller waits for 49 days.
             let header: [UInt8] = [7, 0, 0x10, 0, 2, 0, 1, 0, 1, 0, 0, 0, 255, 255, 255, 255]
             let request =
                 header + [0x0a, 1, UInt8(ascii: "k"), 0x12, 0x80, 0x80, 0x40] + repeatElement(0, count: 1 << 20)
+            cluster.server(primary).signal(SIGSTOP)
             for _ in 0..<50 {
-                let connection = try RawConnection(cluster.port("n1"))
+                let connection = try RawConnection(cluster.port(other))
                 connection.send(Array("ShardKV".utf8) + [1] + request + request + request + request)
-                try await Task.sleep(for: .milliseconds(20))
+                try await Task.sleep(for: .milliseconds(5))
                 connection.close()
             }
-            #expect(residentBytes(cluster.server("n1").identifier) - before < 100 << 20)
+            #expect(residentBytes(cluster.server(other).identifier) - before < 100 << 20)
         }
 
         @Test func idleConnectionsByTheThousand() async throws {
