@@ -1,6 +1,7 @@
 internal import KVWire
 
-/// Requests that are not short take turns, one step at a time between two passes: no Get waits for longer than a step.
+/// Requests that are not short take turns between two passes. A turn is one step, and one more for every few events of
+/// the pass: Gets wait for a fraction of a pass, and long answers advance in a busy loop, too.
 extension ServerLoop {
     mutating func takeTurn(handler: some RequestHandler) {
         guard let connection = turns.next() else { return }
@@ -43,17 +44,20 @@ extension ServerLoop {
         return false
     }
 
-    /// Does one step. Returns whether the answer is in the connection's output.
+    /// Does the steps of one turn. Returns whether the answer is in the connection's output.
     private mutating func continueAnswer(_ connection: Connection.Pointer) -> Bool {
         guard let answer = connection.pointee.longAnswer, let partial = connection.pointee.partialAnswer else {
             return true
         }
-        guard answer.step(now: clock.now, output: partial) else { return false }
+        let steps = 0...min(eventCount / Self.eventsPerStep, Self.maxExtraSteps)
+        guard steps.contains(where: { _ in answer.step(now: clock.now, output: partial) }) else { return false }
         connection.pointee.longAnswer = nil
         connection.pointee.partialAnswer = nil
         connection.pointee.output.append(from: partial)
         return true
     }
 
-    private static let partialBytes = 16 << 10
+    private static let partialBytes = 32 << 10
+    private static let eventsPerStep = 4
+    private static let maxExtraSteps = 15
 }

@@ -43,7 +43,7 @@ struct ServerLoop: ~Copyable {
     /// Connections with requests that are not short.
     var turns = TurnQueue()
     private let events = UnsafeMutableBufferPointer<epoll_event>.allocate(capacity: 256)
-    private var eventCount = 0
+    private(set) var eventCount = 0
     /// When they came, in the loop's busy time: since then their connections wait.
     private(set) var eventsCameAt: UInt64 = 0
     var queue: LoadShedder

@@ -1,4 +1,4 @@
-/// The connections whose next request is not short, or is answered in part. Each gets one step at a time. Other nodes
+/// The connections whose next request is not short, or is answered in part. Each gets one turn at a time. Other nodes
 /// and clients alternate, so that copies and moves go on however much clients want.
 struct TurnQueue {
     private var nodes: [Connection.Pointer] = []

@@ -42,7 +42,7 @@ struct ColdMethod: Sendable {
     /// transport.
     private static let byName: [String: ColdMethod] = [
         "kv.Kv.GetShardContents": ColdMethod { (handler, frame, now, output) throws(RPCError) in
-            try handler.contents(GetShardContentsRequest(decoding: frame.payload), frame.requestID, now: now, output)
+            try handler.contents(GetShardContentsRequest(decoding: frame.payload), frame.requestID, now: now)
         },
         "kv.Kv.GetStatus": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             _ = try GetStatusRequest(decoding: frame.payload)

@@ -4,11 +4,12 @@ package import KVWire
 import Synchronization
 
 extension Node {
+    /// The status without the shards' digests.
     /// - Parameter now: the steady clock.
     package func status(now: UInt64) -> GetStatusResponse {
         var status = statusWithoutShards(now: now)
-        status.shards = self.status(of: 1...shardCount, now: now)
-        withStores { measure(&status.shards, now: now) }
+        status.shards = (1...shardCount).compactMap { self.status(of: $0, now: now) }
+        for index in status.shards.indices { withStores { measure(&status.shards[index]) } }
         return status
     }
 
@@ -47,53 +48,34 @@ extension Node {
         replication.withLock { $0.state(of: $0.replicas[shard - 1]) }
     }
 
-    /// What the status of one shard takes, in nanoseconds by estimate: mostly a look at its digests.
-    var costOfShardStatus: Int { 5000 + 2 * bucketCount }
-
-    /// Without what `measure` adds. Shards that this node has nothing to do with are left out.
-    func status(of shards: some Sequence<Int>, now: UInt64) -> [ShardStatus] {
-        let copies = condition.withLock { $0.copies }
+    /// Without the digest and what `measure` adds; nil = this node has nothing to do with the shard.
+    func status(of shard: Int, now: UInt64) -> ShardStatus? {
+        let copy = condition.withLock { $0.copies[shard] }
         return replication.withLock { coordinator in
-            shards.compactMap { shard in
-                let replica = coordinator.replicas[shard - 1]
-                let state = coordinator.state(of: replica)
-                if state == .absent { return nil }
-                var status = ShardStatus(shard: shard, state: state)
-                let view = coordinator.clientView(replica)
-                status.view = view.number
-                status.members = view.members
-                status.joining = view.joining
-                status.awaited = coordinator.awaited(replica)
-                if let copy = copies[shard] {
-                    status.copiedKeys = UInt64(copy.keys)
-                    status.copiedBytes = UInt64(copy.bytes)
-                    status.source = copy.source
-                    status.copyElapsedMilliseconds = now - min(now, copy.startedAt)
-                }
-                return status
+            let replica = coordinator.replicas[shard - 1]
+            let state = coordinator.state(of: replica)
+            if state == .absent { return nil }
+            var status = ShardStatus(shard: shard, state: state)
+            let view = coordinator.clientView(replica)
+            status.view = view.number
+            status.members = view.members
+            status.joining = view.joining
+            status.awaited = coordinator.awaited(replica)
+            if let copy {
+                status.copiedKeys = UInt64(copy.keys)
+                status.copiedBytes = UInt64(copy.bytes)
+                status.source = copy.source
+                status.copyElapsedMilliseconds = now - min(now, copy.startedAt)
             }
+            return status
         }
     }
 
-    /// Adds what the shards hold. To be called where no store is released.
-    func measure(_ shards: inout [ShardStatus], now: UInt64) {
-        for index in shards.indices {
-            guard let store = table[shards[index].shard].store?.takeUnretainedValue() else { continue }
-            let statistics = store.statistics
-            shards[index].keys = UInt64(statistics.liveCount)
-            shards[index].bytes = UInt64(statistics.liveBytes)
-            shards[index].tombstones = UInt64(statistics.tombstoneCount)
-            shards[index].digest = store.root(cutoff: now)
-        }
-    }
-}
-
-extension ShardStore {
-    /// How far the clocks of nodes may be apart whose digests are compared.
-    private static let skewMilliseconds: UInt64 = 5000
-
-    /// A hash of all live records, but for those that expire near `cutoff`.
-    func root(cutoff: UInt64) -> UInt64 {
-        root(cutoff: cutoff, skewMilliseconds: Self.skewMilliseconds)
+    /// Adds what the shard holds. To be called where no store is released.
+    func measure(_ status: inout ShardStatus) {
+        guard let statistics = table[status.shard].store?.takeUnretainedValue().statistics else { return }
+        status.keys = UInt64(statistics.liveCount)
+        status.bytes = UInt64(statistics.liveBytes)
+        status.tombstones = UInt64(statistics.tombstoneCount)
     }
 }

@@ -1,12 +1,17 @@
+import KVStorage
 import KVWire
 
-/// The node's status, some shards at a time.
+/// The node's status, in steps of a few shards or of a part of one shard's digest.
 final class StatusAnswer: LongAnswer {
+    /// The work of looking at a shard, and of reporting one without its digest, in nanoseconds by estimate.
+    private static let (lookCost, reportCost) = (100, 2000)
+
     private let handler: NodeHandler
     private let requestID: UInt32
-    private var nextShard = 1
     /// Where the response begins in the output.
     private var start: Int?
+    private var shard = 1
+    private var digest: RootDigest?
 
     init(_ handler: NodeHandler, _ requestID: UInt32) {
         self.handler = handler
@@ -15,21 +20,41 @@ final class StatusAnswer: LongAnswer {
 
     func step(now: UInt64, output: OutputBuffer) -> Bool {
         let node = handler.node
-        if start == nil {
+        guard let start else {
             start = output.count
             handler.writer.beginFrame(in: output)
             node.statusWithoutShards(now: now).append(to: output)
+            return false
         }
-        let count = max(1, NodeHandler.stepBudget / node.costOfShardStatus)
-        let end = min(node.shardCount, nextShard + count - 1)
+        if shard > node.shardCount {
+            handler.writer.endFrame(requestID, from: start, in: output)
+            return true
+        }
         // Fields of a message may come in parts: those of a repeated one are put together.
         var part = GetStatusResponse()
-        part.shards = node.status(of: nextShard...end, now: now)
-        handler.withStores { node.measure(&part.shards, now: now) }
-        part.append(to: output)
-        nextShard = end + 1
-        if nextShard <= node.shardCount { return false }
-        handler.writer.endFrame(requestID, from: start ?? 0, in: output)
-        return true
+        var budget = NodeHandler.stepBudget
+        while budget > 0, shard <= node.shardCount, let digest = finishDigest(now: now, &budget) {
+            if var status = node.status(of: shard, now: now) {
+                handler.withStores { node.measure(&status) }
+                status.digest = digest
+                part.shards.append(status)
+                budget -= Self.reportCost
+            }
+            budget -= Self.lookCost
+            shard += 1
+        }
+        if !part.shards.isEmpty { part.append(to: output) }
+        return false
+    }
+
+    /// The digest of the current shard; nil = the budget ran out before.
+    private func finishDigest(now: UInt64, _ budget: inout Int) -> UInt64? {
+        var root = digest.take() ?? RootDigest(cutoff: now)
+        return handler.withStores {
+            guard let store = handler.node.table[shard].store?.takeUnretainedValue() else { return 0 }
+            if root.add(store, budget: &budget) { return root.value }
+            digest = root
+            return nil
+        }
     }
 }

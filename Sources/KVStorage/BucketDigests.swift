@@ -39,8 +39,8 @@ struct BucketDigests {
 
     /// Calls `body` with the words that are not 0.
     @inline(__always)
-    func forEach(_ body: (_ index: Int, _ word: UInt64) -> Void) {
-        for index in 0..<layout.wordCount {
+    func forEach(in buckets: Range<Int>, _ body: (_ index: Int, _ word: UInt64) -> Void) {
+        for index in buckets {
             let word = words[index].load(ordering: .relaxed)
             if word != 0 { body(index, word) }
         }

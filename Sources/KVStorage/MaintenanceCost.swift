@@ -5,6 +5,8 @@ enum MaintenanceCost {
     static let segment = 150
     /// A look at a slot alone.
     static let slot = 2
+    /// A look at the digest of a bucket.
+    static let bucket = 2
     /// A look at a record.
     static let record = 60
     /// Freeing a record with all others of its segment.

@@ -15,6 +15,9 @@ package struct BucketSet: Sendable, Hashable {
 
 /// How a replica that finds most of its records on its disk learns what it lacks.
 extension ShardStore {
+    /// The words of all buckets, whatever expires when. Replicas that sweep at different moments differ in them.
+    package var allDigests: [UInt64] { digests.read() }
+
     /// The buckets in which this store and `rest` together have other records than a replica with these digests. A key
     /// that is in both looks like a difference.
     package func differences(with rest: ShardStore, from digests: [UInt64]) -> BucketSet {

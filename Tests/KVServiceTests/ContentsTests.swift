@@ -31,7 +31,7 @@ import Testing
             pages += 1
         } while !token.isEmpty
         #expect(found.mapValues(\.value) == values)
-        // A large page ends by the work of one step.
+        // A large page ends by the work of a few steps.
         #expect(pageBytes == 0 ? pages == 1 : (pages <= 3) == (pageBytes == 1 << 20))
         for (key, record) in found {
             let metadata = try server.call(GetRequest(key: key, withMetadata: true))
@@ -61,6 +61,20 @@ import Testing
         #expect(server.steps > 2)
         let page = try server.call(GetShardContentsRequest(shard: 1, maxPageBytes: 4 << 20))
         #expect((100..<8000).contains(page.values.count) && !page.nextPageToken.isEmpty)
+        #expect(server.steps > 2)
+    }
+
+    /// One shard has a digest of a megabyte, and many shards have small ones.
+    @Test(arguments: [1, 8, 1000]) func theStatusIsWrittenInSteps(shardCount: Int) throws {
+        let (server, twin) = (Server(shardCount: shardCount), Server(shardCount: shardCount))
+        let set = SetRequest(key: server.key(shard: shardCount), value: [1], version: Version(time: 9, writer: 2))
+        _ = try server.call(set)
+        let shards = try server.call(GetStatusRequest()).shards
+        #expect(server.steps > 50)
+        #expect(shards.map(\.shard) == Array(1...shardCount))
+        #expect(shards.filter { $0.digest != 0 }.map { [$0.shard, Int($0.keys)] } == [[shardCount, 1]])
+        _ = try twin.call(set)
+        #expect(try twin.call(GetStatusRequest()).shards.map(\.digest) == shards.map(\.digest))
     }
 
     /// A page ends by what was looked at, though there is nothing to show.
@@ -87,6 +101,18 @@ import Testing
         // Pages of 3,000 bytes fit no frame either: they come one record at a time.
         let page = try server.call(GetShardContentsRequest(shard: 1, maxPageBytes: 3000))
         #expect(page.values.count == 1 && !page.nextPageToken.isEmpty)
+    }
+
+    /// Each step finds its records small enough, but all together are too many.
+    @Test func aPageThatOutgrowsAFrameInALaterStepBeginsAgain() throws {
+        let server = Server(shardCount: 1, limits: Limits(maxKeyBytes: 100, maxValueBytes: 1000))
+        for number in 0..<1000 { _ = try server.call(SetRequest(key: Array("\(number)".utf8), value: [1])) }
+        var (token, keys): ([UInt8], [[UInt8]]) = ([], [])
+        repeat {
+            let page = try server.call(GetShardContentsRequest(shard: 1, pageToken: token, maxPageBytes: 1 << 20))
+            (token, keys) = (page.nextPageToken, keys + page.values.map(\.key))
+        } while !token.isEmpty
+        #expect(keys.count == 1000 && Set(keys).count == 1000)
     }
 
     @Test func foreignPageTokensAreRefused() throws {

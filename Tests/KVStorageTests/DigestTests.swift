@@ -30,7 +30,7 @@ struct DigestTests {
         )
         for record in store.contents(now: 0).values where record.kind == .live { twin.merge(record, now: 0) }
         #expect(store.digests.read() == twin.digests.read())
-        #expect(ShardStore.root(of: store.digests.read()) == ShardStore.root(of: twin.digests.read()))
+        #expect(store.root(cutoff: now, budget: 1) == twin.root(cutoff: now))
 
         for record in store.contents(now: 0).values where record.kind == .live {
             var deleted = record
@@ -62,13 +62,23 @@ struct DigestTests {
 
     @Test
     func theRootTellsEqualWordsInDifferentPlacesApart() {
-        let roots = (0..<64).map { place in
-            var words = [UInt64](repeating: 0, count: 64)
-            words[place] = 7
-            return ShardStore.root(of: words)
+        let roots = (1...32).map { window in
+            let store = ShardStore(pool: MemoryPool(hashSeed: 1), stripeCount: 1)
+            let expiresAt = UInt64(window + 4) << 13
+            store.merge(Record(key: [1], value: [], version: Version(time: 1, writer: 1), expiresAt: expiresAt), now: 1)
+            return store.root(cutoff: 1)
         }
-        #expect(Set(roots).count == 64)
-        #expect(ShardStore.root(of: [UInt64](repeating: 0, count: 64)) == 0)
+        #expect(Set(roots + [0]).count == 33)
+    }
+
+    /// Replicas sweep at different moments.
+    @Test(arguments: [1, 50, 1 << 20])
+    func theRootLeavesOutWhatExpiresAboutNow(budget: Int) {
+        let store = ShardStore(pool: MemoryPool(hashSeed: 1), stripeCount: 1)
+        let version = Version(time: 1, writer: 1)
+        store.merge(Record(key: [1], value: [], version: version, expiresAt: 1_000_000), now: 1)
+        #expect(store.root(cutoff: 900_000, budget: budget) != 0)
+        for now: UInt64 in [990_000, 1_000_000, 1_030_000] { #expect(store.root(cutoff: now, budget: budget) == 0) }
     }
 
     /// One write that gives several keys its version must not vanish from a bucket that they share.
@@ -119,6 +129,16 @@ struct DigestTests {
         #expect(counts.count == (deadline == 0 ? 1_024 : 16))
         #expect(counts.keys.allSatisfy { ($0 < 1_024) == (deadline == 0) })
         for count in counts.values { #expect((expected / 3...expected * 3).contains(count)) }
+    }
+}
+
+extension ShardStore {
+    /// - Parameter budget: of one step.
+    fileprivate func root(cutoff: UInt64, budget: Int = 1 << 20) -> UInt64 {
+        var root = RootDigest(cutoff: cutoff)
+        var left = budget
+        while !root.add(self, budget: &left) { left = budget }
+        return root.value
     }
 }
 
