@@ -88,6 +88,19 @@ import Testing
         }
     }
 
+    /// Without a lease, each Get copies the value for its later answer.
+    @Test func aGetThatWaitsCostsItsValue() {
+        let key = server.key()
+        _ = server.exchange(
+            Server.frame(.set, 1, SetRequest(key: key, value: Array(repeating: 1, count: 3000)).encoded())
+        )
+        server.node.flushLog()
+        server.node.table.setReadsUntil(1, 0)
+        let get = Server.frame(.get, 2, GetRequest(key: key).encoded())
+        _ = server.exchange(get + get + get + get, outputLimit: 5000)
+        #expect(server.handler.lateBytes == 6000)
+    }
+
     @Test func aStalledDiskRefusesDurableWrites() {
         server.node.log?.flush(now: server.now - 6000)
         #expect(

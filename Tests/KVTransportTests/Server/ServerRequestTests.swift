@@ -213,6 +213,23 @@ struct ServerRequestTests {
         try eventually("the memory is back") { server.heldBytes == 0 }
     }
 
+    /// A small request may hold a large value until it is answered.
+    @Test func whatWaitingRequestsHoldIsBounded() throws {
+        let server = try TestServer()
+        server.counters.bytesOfDelete.store(1 << 20, ordering: .relaxed)
+        let client = try server.client()
+        try client.send((0..<100).flatMap { Self.delete($0) })
+        try eventually("it holds all that it may") { server.heldBytes >= 16 << 20 }
+        try server.expectItServes()
+        #expect(server.counters.deletes.withLock(\.count) <= 17)
+        var answered = 0
+        try eventually("all are taken") {
+            answered += server.counters.answerDeletes()
+            return answered == 100
+        }
+        try eventually("the memory is back") { server.heldBytes == 0 }
+    }
+
     @Test func whatWasAskedBeforeTheClientStoppedSendingIsAnswered() throws {
         let server = try TestServer()
         let client = try server.client()

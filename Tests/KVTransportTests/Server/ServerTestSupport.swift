@@ -15,6 +15,7 @@ final class EchoHandler: RequestHandler {
     private let counters: Counters
     private let answers: (any LateAnswers)?
     private(set) var lateCount = 0
+    private(set) var lateBytes = 0
     private var members: Set<UInt64> = []
 
     final class Counters: Sendable {
@@ -25,6 +26,8 @@ final class EchoHandler: RequestHandler {
         let loops = Atomic<Int>(0)
         /// Of answers that take several.
         let steps = Atomic<Int>(0)
+        /// What a Delete holds beside its request.
+        let bytesOfDelete = Atomic<Int>(0)
         /// Deletes that are not answered yet.
         let deletes = Mutex<[ReplyAddress]>([])
 
@@ -59,7 +62,7 @@ final class EchoHandler: RequestHandler {
         if requests.count > 1 { counters.crossConnectionBatch.add(requests.count, ordering: .relaxed) }
         for index in requests.indices {
             _ = handle(UnsafeBufferPointer(rebasing: requests[index...index]), now: now, outputLimit: 1, output: output)
-            answered(index, 0)
+            answered(index, lateBytes)
         }
     }
 
@@ -71,8 +74,9 @@ final class EchoHandler: RequestHandler {
     ) -> Int {
         decoder.reset(firstPayloadBytes: requests[0].payload.count)
         var answered = 0
+        lateBytes = 0
         for request in requests {
-            if answered > 0 && output.count >= outputLimit { break }
+            if answered > 0 && output.count + lateBytes >= outputLimit { break }
             if request.method == .set, decoder.set(request.payload) != nil {
                 writer.mutation(request.requestID, to: output)
             } else if request.method == .get, let get = decoder.get(request.payload) {
@@ -85,6 +89,7 @@ final class EchoHandler: RequestHandler {
                 }
             } else if request.method == .delete, let answers {
                 lateCount += 1
+                lateBytes += counters.bytesOfDelete.load(ordering: .relaxed)
                 let address = ReplyAddress(
                     answers: answers,
                     connection: request.connection,
