@@ -47,6 +47,9 @@ package final class EpollServer: Sendable {
 
     private var reservedConnections: Int { configuration.reservedConnections ?? min(64, maxConnections / 4) }
 
+    /// How many connections ended because they sent a request or read an answer too slowly.
+    package var slowConnectionCount: Int { gauges.endedForRate.load(ordering: .relaxed) }
+
     /// What the connections hold, and may hold.
     package var usage: ConnectionUsage {
         var usage = ConnectionUsage()

@@ -12,4 +12,6 @@ final class ServerGauges: Sendable {
     /// start.
     let endedForMemory = Atomic<Int>(0)
     let turnedAway = Atomic<Int>(0)
+    /// Connections that ended because they sent a request or read an answer too slowly.
+    let endedForRate = Atomic<Int>(0)
 }

@@ -31,7 +31,8 @@ extension ServerLoop {
             return welcome(socket, isSecure: isSecure, to: acceptor!.pickLoop())
         }
         if acceptor!.isWorthWarning(at: clock.monotonic) {
-            logger.warning("clients are turned away: \(count) connections (limit \(limit))")
+            let limits = "limit \(limit), of which \(acceptor!.reservedConnections) are reserved"
+            logger.warning("clients are turned away: \(count) connections (\(limits)); raise --max-connections")
         }
         if count >= limit {
             guard let oldest = trials.first else { return refuse(socket) }

@@ -211,7 +211,13 @@ struct ServerLoop: ~Copyable {
             }
             let deadline = connection.pointee.deadline
             if deadline == 0 { continue }
-            if deadline <= clock.monotonic { close(connection) } else { expect(connection, by: deadline) }
+            if deadline > clock.monotonic {
+                expect(connection, by: deadline)
+                continue
+            }
+            let isMidway = !connection.pointee.input.isEmpty || !connection.pointee.output.isEmpty
+            if isMidway { gauges.endedForRate.add(1, ordering: .relaxed) }
+            close(connection)
         }
     }
 

@@ -53,8 +53,11 @@ extension NodeConnection {
         }
     }
 
+    /// No HELLO has arrived yet.
+    var isConnecting: Bool { if case .connecting = state.withLock({ $0.phase }) { true } else { false } }
+
     private func helloIsOverdue() {
-        guard case .connecting = state.withLock({ $0.phase }) else { return }
+        guard isConnecting else { return }
         end(RPCError(.unavailable, "no HELLO from \(endpoint) in \(options.connectTimeoutMilliseconds) ms"))
     }
 
@@ -121,7 +124,8 @@ private final class NodeConnectionHandler: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if let error = error as? TLSError {
-            return connection.end(RPCError(.unavailable, "no TLS with \(connection.endpoint): \(error)"))
+            let message = "no TLS with \(connection.endpoint): \(error)"
+            return connection.end(RPCError(.unavailable, message, reason: .stranger))
         }
         let message = "the connection was lost: \(NodeConnection.describe(error))"
         connection.end(RPCError(.unavailable, message))

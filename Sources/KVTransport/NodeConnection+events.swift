@@ -82,10 +82,9 @@ extension NodeConnection {
             }
         case .goAway:
             let cause = frame.error
-            drain(
-                RPCError(.unavailable, "the node ends the connection: \(cause.message)", reason: .draining),
-                drops: true
-            )
+            // A server that speaks TLS, or another protocol, will say the same to the next attempt.
+            let reason: Reason = cause.code == .invalidArgument && isConnecting ? .stranger : .draining
+            drain(RPCError(.unavailable, "the node ends the connection: \(cause.message)", reason: reason), drops: true)
         case .ping where frame.header.flags & FrameFlags.acknowledgement == 0:
             var answer = ByteBuffer()
             answer.writeWithUnsafeMutableBytes(minimumWritableBytes: FrameHeader.byteCount) { bytes in

@@ -154,6 +154,14 @@ package final class NodeConnections: RequestSender {
         for connection in gone { connection.retire() }
     }
 
+    /// Why the recent attempts to connect failed, for the nodes at whose address a stranger answers or TLS fails.
+    package var strangers: [String: String] {
+        let recently = NodeConnection.now - 3 * ConnectBackoff.lastMilliseconds
+        return state.withLock { $0.nodes }.compactMapValues {
+            $0.lastError?.reason == .stranger && $0.backoff.retryAt > recently ? $0.lastError?.message : nil
+        }
+    }
+
     /// Ends every call with CANCELLED, later ones too, and returns when all connections are closed.
     package func close() async {
         let connections = state.withLock { state in

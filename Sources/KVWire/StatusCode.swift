@@ -66,6 +66,6 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case stalePage = 12
     /// UNAVAILABLE: no process listens at the node's address. Made by clients; no server sends it.
     case refused = 13
-    /// UNAVAILABLE: the address leads to another node, or to another cluster. Made by clients; no server sends it.
+    /// UNAVAILABLE: the address leads to another node or cluster, or TLS fails. Made by clients; no server sends it.
     case stranger = 14
 }

@@ -58,6 +58,8 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         public let code: Code
         /// A text for people.
         public let message: String
+        /// The node's address leads to another node or cluster, or TLS failed.
+        package var isStranger = false
 
         /// For tests, and for stores of your own.
         public init(node: String, code: Code, message: String) {
@@ -111,7 +113,9 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
             isRetryBudgetExhausted: failure.isOutOfBudget,
             replicaFailures: failure.replicas.map { replica in
                 let code = Code(status: replica.error.code)
-                return ReplicaFailure(node: replica.node, code: code, message: replica.error.message)
+                var failure = ReplicaFailure(node: replica.node, code: code, message: replica.error.message)
+                failure.isStranger = replica.error.reason == .stranger
+                return failure
             }
         )
     }

@@ -62,6 +62,7 @@ extension ProcessTests {
             let refused = try await secure.run("set", "color", "red", token: reader)
             #expect(refused.errors.contains("PERMISSION_DENIED"))
             #expect(refused.errors.contains("kv.Kv.Set needs the permission write, and this caller has read"))
+            try await eventually("the log has it") { secure.cluster.logs.contains("a request was refused: kv.Kv.Set") }
             let unknown = try await secure.run("get", "color", token: nil)
             #expect(unknown.errors.contains("UNAUTHENTICATED") && unknown.errors.contains("has sent no token"))
             let recovery = try await secure.run("recover", "--shard", "1", "--without", "n2", "--yes", token: writer)
@@ -81,6 +82,30 @@ extension ProcessTests {
             }
             #expect(try await secure.run("get", "color", token: second).exitCode == 0)
             for secret in [writer, reader, second] { #expect(!secure.cluster.logs.contains(secret)) }
+        }
+
+        /// The servers run, so the status must name the cause, and not advise to start or replace them.
+        @Test func mistakesWithCertificatesAreNamed() async throws {
+            let secure = try await SecureCluster()
+            let (cluster, files) = (secure.cluster, secure.certificates)
+            let token = try await secure.makeToken("web", "--allow", "read")
+            func start(_ node: String, as name: String, _ more: String...) throws {
+                let tls = ["--tls-certificate", files.certificate(name), "--tls-key", files.key(name)]
+                try cluster.start(node, options: ["--tokens", secure.tokens] + tls + more)
+            }
+            chmod(files.key("n1"), 0o644)
+            try start("n1", as: "n1")
+            try start("n2", as: "n1", "--tls-ca", files.authority)
+            for cause in [
+                "unknown CA; this node has no --tls-ca", "others would refuse n2: its certificate is not for n2",
+            ] {
+                try await eventually(cause) { try await secure.run("status", token: token).text.contains(cause) }
+                #expect(cluster.logs.contains(cause))
+            }
+            #expect(cluster.logs.contains("n1.key is open to all users (mode 644)"))
+            let plain = try await RunningProcess(["status", "--shardmap", cluster.mapPath]).finish()
+            #expect(plain.text.contains("the server speaks TLS at this port") && plain.text.contains("refuses"))
+            #expect(!plain.text.contains("start") && plain.errors.contains("--tls-ca"), "\(plain.text)")
         }
 
         /// As any other program sees the port.
@@ -154,6 +179,9 @@ extension ProcessTests {
                 #expect(result.exitCode == 2)
                 #expect(result.errors.contains("other machines reach 0.0.0.0") && result.errors.contains("--insecure"))
             }
+            let mixed = ["--tls-listen", "0.0.0.0:0", "--tls-ca", certificates.authority, "--tls-mode", "allow"]
+            try cluster.start("n1", options: mixed + tls)
+            #expect(try await cluster.server("n1").finish().errors.contains("--tls-mode allow admits connections"))
             for options in [["--listen", "none"], ["--tls-ca", certificates.authority]] {
                 try cluster.start("n1", options: options)
                 #expect(try await cluster.server("n1").finish().errors.contains("needs --tls-certificate FILE"))

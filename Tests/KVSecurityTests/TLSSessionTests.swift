@@ -116,7 +116,7 @@ struct TLSSessionTests {
         let missing = ours.certificate("missing")
         #expect(error(TLSFiles(certificate: missing)).contains("\(missing) cannot be used: No such file"))
         let certificate = ours.certificate("n1")
-        #expect(error(TLSFiles(certificate: certificate)).contains("private key \(certificate)"))
+        #expect(error(TLSFiles(certificate: certificate)).contains("\(certificate) has no usable private key"))
         #expect(error(TLSFiles(certificate: certificate, key: ours.key("web"))).contains("key values mismatch"))
         let files = TLSFiles(certificate: certificate, key: ours.key("n1"), authorities: ours.key("n1"))
         #expect(error(files).contains("the authorities"))
@@ -133,16 +133,22 @@ struct TLSSessionTests {
             for (from, to) in source.map({ [($0.certificate(name), certificate), ($0.key(name), key)] }) ?? [] {
                 try String(contentsOfFile: from, encoding: .utf8).write(toFile: to, atomically: true, encoding: .utf8)
             }
-            _ = credentials.refresh()
-            guard case .refused(let error) = credentials.refresh() else { return "" }
+            _ = credentials.refresh(host: "127.0.0.1")
+            guard case .refused(let error) = credentials.refresh(host: "127.0.0.1") else { return "" }
             return error.description
         }
         #expect(try refusal(of: certificates, "n2").contains("is not for n1"))
         #expect(try refusal(of: foreign).contains("unknown CA") == hasCA)
         try certificates.make(["n1@127.0.0.1"], days: -1)
         #expect(try refusal().contains("has expired"))
+        for name in ["n1@10.0.0.1", "n1"] {
+            try certificates.make([name])
+            #expect(try refusal().contains("it is not for 127.0.0.1"))
+        }
+        try certificates.make(["n1@kv.example,127.0.0.1"])
+        #expect(credentials.refresh(host: "127.0.0.1") == .loaded)
         try certificates.make(["n1@127.0.0.1"])
-        #expect(credentials.refresh() == .loaded)
+        #expect(credentials.refresh(host: "kv.example") == .none)
     }
 
     @Test func changedFilesAreLoadedOnceTheyFit() throws {

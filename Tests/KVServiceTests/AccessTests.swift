@@ -109,6 +109,23 @@ struct AccessTests {
         }
     }
 
+    @Test func refusalsAreCountedAndKeptForTheLog() throws {
+        let guarded = try GuardedServer("web read certificate")
+        guarded.handler.identified(connection: 7, names: ["web"])
+        guarded.handler.identified(connection: 8, names: ["stranger"])
+        _ = guarded.send(.get, connection: 7)
+        #expect(guarded.rules.takeRefusals() == nil)
+        _ = guarded.send(.set, connection: 7)
+        _ = guarded.send(.set, connection: 8)
+        let callGuard = TokenGuard(guarded.server.handler, rules: guarded.rules)
+        _ = callGuard.refusal(of: .set, token: nil, connection: 9, names: ["other"])
+        let refusals = try #require(guarded.rules.takeRefusals())
+        #expect(refusals.count == 3 && refusals.last.hasSuffix("n1 lists no certificate of other"))
+        #expect(guarded.rules.takeRefusals() == nil)
+        let sets = try #require(guarded.server.node.requestTotals.first { $0.method == "Set" })
+        #expect(sets.requests == 3 && sets.errors == [.permissionDenied: 1, .unauthenticated: 2])
+    }
+
     @Test func errorsSayWhatIsMissing() throws {
         let list = try AccessList("web read certificate")
         func message(_ proof: Caller.Proof, _ method: Method) -> String? {

@@ -73,7 +73,12 @@ package final class TLSContext: Sendable {
         if let certificate = files.certificate {
             try check(SSL_CTX_use_certificate_chain_file(pointer, certificate), "the certificate \(certificate)")
             let key = files.key ?? certificate
-            try check(SSL_CTX_use_PrivateKey_file(pointer, key, SSL_FILETYPE_PEM), "the private key \(key)")
+            let result = SSL_CTX_use_PrivateKey_file(pointer, key, SSL_FILETYPE_PEM)
+            if result != 1 && files.key == nil {
+                ERR_clear_error()
+                throw TLSError("\(certificate) has no usable private key: name the key's file too")
+            }
+            try check(result, "the private key \(key)")
             try check(SSL_CTX_check_private_key(pointer), "the private key \(key) for \(certificate)")
         } else if role != .client {
             throw TLSError("a server needs a certificate")
@@ -100,6 +105,13 @@ package final class TLSContext: Sendable {
 
     /// A trusted certificate then counts even without its issuer's.
     func trustLeaves() { X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(pointer), UInt(X509_V_FLAG_PARTIAL_CHAIN)) }
+
+    /// Whether this side's certificate is for a DNS name or an IP address.
+    func isFor(_ host: String) -> Bool {
+        guard let certificate = SSL_CTX_get0_certificate(pointer) else { return false }
+        defer { ERR_clear_error() }
+        return X509_check_ip_asc(certificate, host, 0) == 1 || X509_check_host(certificate, host, 0, 0, nil) == 1
+    }
 
     /// The last second of this side's certificate, since 1970; nil = it has none.
     package var expiresAtSeconds: Int? {

@@ -17,8 +17,8 @@ package final class TLSCredentials: Sendable {
         /// The last state of the files that could not be used; they may be in the middle of a change.
         var refused: [FileIdentity?]?
         var isReported = false
-        /// Other servers would accept the loaded certificate.
-        var isAccepted: Bool
+        /// Why other servers would refuse the loaded certificate.
+        var refusal: TLSError?
     }
 
     private let files: TLSFiles
@@ -34,15 +34,27 @@ package final class TLSCredentials: Sendable {
         self.role = role
         let identities = Self.identities(files)
         let context = try TLSContext(files, role: role)
-        state = Mutex(State(context: context, loaded: identities, isAccepted: Self.refusal(of: files, as: node) == nil))
+        state = Mutex(State(context: context, loaded: identities, refusal: Self.refusal(of: files, as: node)))
     }
 
     /// For new connections.
     package var context: TLSContext { state.withLock { $0.context } }
 
+    /// Why other servers would refuse the certificate; nil = they would accept it, or would have when it was loaded.
+    package var refusal: TLSError? {
+        state.withLock { state in
+            // It may have become valid since.
+            if state.refusal != nil, Self.identities(files) == state.loaded {
+                state.refusal = Self.refusal(of: files, as: node)
+            }
+            return state.refusal
+        }
+    }
+
     /// One look at the files; to be called about once a second. What cannot be used is reported once, at the second
     /// look that finds the files like that: certificate and key do not change in one moment.
-    package func refresh() -> Change {
+    /// - Parameter host: where clients find the server. A certificate for it is not replaced by one that is not.
+    package func refresh(host: String? = nil) -> Change {
         state.withLock { state in
             let identities = Self.identities(files)
             if identities == state.loaded {
@@ -51,11 +63,14 @@ package final class TLSCredentials: Sendable {
             }
             do throws(TLSError) {
                 let context = try TLSContext(files, role: role)
+                if let host, state.context.isFor(host), !context.isFor(host) {
+                    throw TLSError("clients would refuse the certificate: it is not for \(host)")
+                }
                 // Asked again at each look: a certificate may not be valid yet.
                 let refusal = Self.refusal(of: files, as: node)
-                if let refusal, state.isAccepted { throw refusal }
+                if let refusal, state.refusal == nil { throw refusal }
                 state.context = context
-                state.isAccepted = refusal == nil
+                state.refusal = refusal
                 state.loaded = identities
                 state.refused = nil
                 return .loaded

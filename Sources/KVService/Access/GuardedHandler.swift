@@ -118,7 +118,10 @@ package final class GuardedHandler: RequestHandler {
             if let refusal = refusal(of: request) { throw refusal }
             try authenticate(AuthenticateRequest(decoding: request.payload), request.connection)
             handler.writer.response(request.requestID, AuthenticateResponse(), to: output)
-        } catch { handler.writer.error(request.requestID, error, to: output) }
+        } catch {
+            handler.note(refusal: error, of: request.method, in: rules)
+            handler.writer.error(request.requestID, error, to: output)
+        }
     }
 
     private func authenticate(_ request: AuthenticateRequest, _ connection: UInt64) throws(RPCError) {
@@ -136,5 +139,14 @@ package final class GuardedHandler: RequestHandler {
         } else {
             handler.operators.remove(connection)
         }
+    }
+}
+
+extension NodeHandler {
+    /// Makes a request that the rules refused show in the metrics and in the log.
+    func note(refusal: RPCError, of method: Method, in rules: AccessRules) {
+        meter.count(method)
+        meter.fail(method, refusal.code)
+        rules.noteRefusal(refusal.message)
     }
 }

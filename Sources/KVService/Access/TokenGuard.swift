@@ -24,6 +24,7 @@ package final class TokenGuard: CallGuard {
         let proof =
             token.map { .token(TokenDigest(of: $0)) } ?? (names.isEmpty ? .nothing : Caller.Proof.certificate(names))
         let refusal = Caller(proof, by: list).refusal(of: method, at: handler.node.name)
+        if let refusal { handler.note(refusal: refusal, of: method, in: rules) }
         // The handler knows operators by their connections. Other calls of this one are judged here, too.
         if method == .recover, refusal == nil { handler.operators.insert(connection) }
         return refusal

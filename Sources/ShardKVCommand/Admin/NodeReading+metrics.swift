@@ -35,8 +35,14 @@ extension NodeReading {
             "Connections that the server ended at a limit.",
             .counter,
             by: "limit",
-            [("connections", Double(usage.turnedAway)), ("memory", Double(usage.endedForMemory))]
+            [
+                ("connections", Double(usage.turnedAway)), ("memory", Double(usage.endedForMemory)),
+                ("rate", Double(slowConnectionCount)),
+            ]
         )
+        if let seconds = certificateExpiresAtSeconds {
+            text.add("shardkv_certificate_expiry_timestamp_seconds", "When the certificate expires.", Double(seconds))
+        }
     }
 
     private func addMemory(to text: inout MetricsText) {

@@ -12,6 +12,10 @@ struct NodeReading: Sendable {
     var shedRequests = 0
     /// Clients and other nodes.
     var connectionCount: Int
+    /// Connections that ended because they were too slow, since the start.
+    var slowConnectionCount = 0
+    /// Since 1970; nil = the node has no certificate.
+    var certificateExpiresAtSeconds: Int?
     /// What the process takes of the machine's memory.
     var residentBytes = 0
     /// Nil = the node keeps its records in memory only.

@@ -26,6 +26,7 @@ extension ClusterStatus {
                             address: address,
                             answer: .failure(CommandFailure("\(error.code): \(message)")),
                             isRefusal: error.code == .unauthenticated || error.code == .permissionDenied
+                                || error.replicaFailures.first?.isStranger == true
                         )
                     }
                 }

@@ -7,7 +7,7 @@ struct ClusterStatus {
         let name: String
         let address: String
         let answer: Result<GetStatusResponse, CommandFailure>
-        /// It answers, but not to this caller.
+        /// It answers, but refuses this caller, or this caller refuses it.
         var isRefusal = false
 
         var isSilent: Bool { if case .failure = answer { !isRefusal } else { false } }

@@ -60,7 +60,9 @@ struct StatusCommand: AsyncParsableCommand {
                 if status.obstacles.isEmpty { return }
                 throw CommandFailure("not ready: \(status.obstacles.joined(separator: "; "))")
             }
-            if status.nodes.contains(where: \.isRefusal) { throw CommandFailure("refused: give a valid --token-file") }
+            if status.nodes.contains(where: \.isRefusal) {
+                throw CommandFailure("refused: check --tls-ca, --token-file and the nodes' addresses")
+            }
             let silent = status.nodes.filter { if case .failure = $0.answer { true } else { false } }.map(\.name)
             if !silent.isEmpty { throw CommandFailure("no answer from \(silent.joined(separator: ", "))") }
         }

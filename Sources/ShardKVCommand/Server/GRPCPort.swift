@@ -51,7 +51,7 @@ struct GRPCPort: Sendable {
             let bound = try self.server.start()
             logger.info("serving gRPC on \(bound)")
         } catch {
-            let advice = error.cause == .notPermitted ? ": \(ServerSecurity.advice)" : ""
+            let advice = error.cause == .notPermitted ? ": \(server.security.advice)" : ""
             throw RegistryError(.unusable, "\(node.name) cannot listen for gRPC: \(error)\(advice)")
         }
     }

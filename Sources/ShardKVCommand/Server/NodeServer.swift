@@ -238,7 +238,7 @@ final class NodeServer: Service {
                 metadata: ["shardmap": "\(configuration.shardMapPath)", "registry": "\(membership.registry.location)"]
             )
         } catch {
-            let advice = error.cause == .notPermitted ? ": \(ServerSecurity.advice)" : ""
+            let advice = error.cause == .notPermitted ? ": \(configuration.security.advice)" : ""
             throw RegistryError(.unusable, "\(configuration.node) cannot listen: \(error)\(advice)")
         }
     }
@@ -252,6 +252,8 @@ final class NodeServer: Service {
             requests: node.requestTotals,
             shedRequests: Overload.count.load(ordering: .relaxed),
             connectionCount: server.connectionCount,
+            slowConnectionCount: server.slowConnectionCount,
+            certificateExpiresAtSeconds: security.expiresAtSeconds,
             residentBytes: ProcessMemory.residentBytes,
             log: data.map {
                 .init(state: $0.log.state, backlog: $0.log.backlog(now: now), slices: node.checkpointSlices)
@@ -276,9 +278,7 @@ final class NodeServer: Service {
             group.addTask {
                 for await snapshot in self.membership.registry.changes(since: self.revision) { self.take(snapshot) }
             }
-            group.addTask {
-                await self.repeatEvery(1000) { self.node.setSecurityProblems(self.security.refresh()) }
-            }
+            group.addTask { await self.repeatEvery(1000) { self.followSecurity() } }
             if let data { group.addTask { await data.run(self.node) } }
             await waitForEnd()
             await drain()
@@ -295,6 +295,16 @@ final class NodeServer: Service {
         node.registryChanged(snapshot.entries)
         surroundings.update(node.addresses)
         grpc?.follow(node)
+    }
+
+    private func followSecurity() {
+        let addresses = node.addresses
+        let neighbours = SecurityFollower.Neighbours(
+            host: addresses[node.name]?.host,
+            hasOtherNodes: addresses.count > 1,
+            strangers: surroundings.strangers
+        )
+        node.setSecurityProblems(security.refresh(neighbours))
     }
 
     private func checkRegistry() async {

@@ -3,35 +3,50 @@ import KVServer
 import Logging
 import Synchronization
 
-/// Keeps a server's certificates and its list of tokens as their files are.
+/// Keeps a server's certificates and its list of tokens as their files are, and finds what is wrong with them.
 final class SecurityFollower: Sendable {
+    /// What the node knows of its cluster.
+    struct Neighbours {
+        /// Where clients find this node.
+        var host: String?
+        var hasOtherNodes: Bool
+        /// Why no connection to a node is possible although its address answers, by the node's name.
+        var strangers: [String: String]
+    }
+
     private static let warningSeconds = 14 * 86_400
+    /// Refused requests get one line of the log in so many calls of `refresh`.
+    private static let refusalSeconds = 60
 
     private struct State {
         var rules: FollowedRules?
         /// Why a changed file is refused, by what it is.
         var faults: [String: String] = [:]
+        /// Those of the last call.
+        var problems: [String] = []
+        var secondsUntilRefusals = 0
     }
 
-    private let credentials: TLSCredentials?
-    private let peerCredentials: TLSCredentials?
+    private let security: ServerSecurity
     private let logger: Logger
     private let state: Mutex<State>
 
     init(_ security: ServerSecurity, _ logger: Logger) {
-        credentials = security.credentials
-        peerCredentials = security.peerCredentials
+        self.security = security
         state = Mutex(State(rules: security.rules))
         self.logger = logger
     }
 
-    /// Looks at the files; to be called once a second.
-    /// - Returns: what an operator has to do about them.
-    func refresh() -> [String] {
+    /// The last second of the server's certificate, since 1970; nil = it has none.
+    var expiresAtSeconds: Int? { security.credentials?.context.expiresAtSeconds }
+
+    /// Looks at the files, and logs what is new; to be called once a second.
+    /// - Returns: what an operator has to do.
+    func refresh(_ neighbours: Neighbours) -> [String] {
         // The same files: their faults are told once.
-        _ = peerCredentials?.refresh()
+        _ = security.peerCredentials?.refresh(host: neighbours.host)
         return state.withLock { state in
-            switch credentials?.refresh() ?? .none {
+            switch security.credentials?.refresh(host: neighbours.host) ?? .none {
             case .none: break
             case .loaded: note("certificates", nil, &state)
             case .refused(let error): note("certificates", error.description, &state)
@@ -41,23 +56,39 @@ final class SecurityFollower: Sendable {
             case .loaded: note("tokens", nil, &state)
             case .refused(let why): note("tokens", why, &state)
             }
-            return state.faults.sorted { $0.key < $1.key }.map { "the changed \($0.key) are refused: \($0.value)" }
-                + [expiry].compactMap(\.self)
+            logRefusals(&state)
+            let problems =
+                state.faults.sorted { $0.key < $1.key }.map(\.value) + [expiry].compactMap(\.self)
+                + connectionProblems(neighbours)
+            for problem in problems where !state.problems.contains(problem) { logger.error("\(problem)") }
+            state.problems = problems
+            return problems
         }
     }
 
     private func note(_ what: String, _ fault: String?, _ state: inout State) {
-        state.faults[what] = fault
-        if let fault {
-            logger.error("the changed \(what) are refused, the last good ones stay: \(fault)")
-        } else {
-            logger.info("the changed \(what) are in force")
+        state.faults[what] = fault.map { "the changed \(what) are refused, the last good ones stay: \($0)" }
+        if fault == nil { logger.info("the changed \(what) are in force") }
+    }
+
+    private func logRefusals(_ state: inout State) {
+        state.secondsUntilRefusals = max(0, state.secondsUntilRefusals - 1)
+        guard state.secondsUntilRefusals == 0, let refusals = state.rules?.rules.takeRefusals() else { return }
+        state.secondsUntilRefusals = Self.refusalSeconds
+        logger.warning("a request was refused: \(refusals.last)", metadata: ["refusals": "\(refusals.count)"])
+    }
+
+    private func connectionProblems(_ neighbours: Neighbours) -> [String] {
+        if security.isMapSecure, neighbours.hasOtherNodes, let refusal = security.credentials?.refusal {
+            return ["\(refusal): replace the certificate"]
         }
+        let advice = security.isMapSecure && !security.hasAuthority ? "; this node has no --tls-ca" : ""
+        return neighbours.strangers.sorted { $0.key < $1.key }.map { "cannot connect to \($0): \($1)\(advice)" }
     }
 
     private var expiry: String? {
-        guard let expiresAt = credentials?.context.expiresAtSeconds else { return nil }
-        let left = expiresAt - Int(SteadyClock.wallMilliseconds / 1000)
+        guard let expiresAtSeconds else { return nil }
+        let left = expiresAtSeconds - Int(SteadyClock.wallMilliseconds / 1000)
         if left <= 0 { return "the certificate has expired: renew it" }
         return left < Self.warningSeconds
             ? "the certificate expires in \(left / 86_400) days: renew it" : nil

@@ -1,4 +1,5 @@
 public import ArgumentParser
+import Glibc
 import KVCore
 public import KVService
 import KVServer
@@ -147,6 +148,7 @@ struct ServerCommand: AsyncParsableCommand {
         var logger = Logger(label: node) { StreamLogHandler.standardError(label: $0) }
         logger.logLevel = logLevel
         OpenFileLimit.raise()
+        warnOfOpenFiles(logger)
         var admin: AdminServer?
         if let adminListen { admin = try await AdminServer.start(at: adminListen, logger: logger) }
         let server = try await NodeServer.start(
@@ -181,6 +183,20 @@ struct ServerCommand: AsyncParsableCommand {
             )
         )
         try await group.run()
+    }
+
+    /// Only warns, because container platforms mount secrets for all users by default.
+    private func warnOfOpenFiles(_ logger: Logger) {
+        let secrets = [security.tlsKey ?? security.tlsCertificate, secret.clusterSecretFile].map {
+            ($0, S_IROTH | S_IWOTH)
+        }
+        for case (let path?, let forbidden) in secrets + [(security.tokens, S_IWOTH)] {
+            var status = stat()
+            guard stat(path, &status) == 0, status.st_mode & forbidden != 0 else { continue }
+            logger.warning(
+                "\(path) is open to all users (mode \(String(status.st_mode & 0o777, radix: 8))): chmod 600 it"
+            )
+        }
     }
 }
 

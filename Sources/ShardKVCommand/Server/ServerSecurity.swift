@@ -15,6 +15,8 @@ struct ServerSecurity: Sendable {
     var rules: FollowedRules?
     /// Callers prove who they are, one way or the other.
     var knowsCallers = false
+    /// It was told the CA of the other servers; otherwise it trusts the system's.
+    var hasAuthority = false
     var isInsecure = false
     var mode = ServerSecurityOptions.TLSMode.require
 
@@ -25,6 +27,7 @@ struct ServerSecurity: Sendable {
         mode = options.tlsMode
         if let path = options.tokens { rules = try FollowedRules(path: path) }
         knowsCallers = options.tokens != nil || options.tlsCa != nil
+        hasAuthority = options.tlsCa != nil
         guard let certificate = options.tlsCertificate else { return }
         let files = TLSFiles(certificate: certificate, key: options.tlsKey, authorities: options.tlsCa)
         do throws(TLSError) {
@@ -67,8 +70,16 @@ struct ServerSecurity: Sendable {
             && (tlsListen == nil || plain == ServerSecurityOptions.PlainListener.none)
     }
 
-    /// What to do where a server does not start.
-    static let advice = """
-        give --tls-certificate, and --tls-ca or --tokens (docs/security.md), or --insecure where everybody may do everything
-        """
+    /// What to do where a server refuses to listen beyond its machine.
+    var advice: String {
+        let missing =
+            if credentials == nil || !knowsCallers {
+                "give --tls-certificate, --tls-key, --tls-ca and --tokens (docs/security.md)"
+            } else if mode != .require {
+                "--tls-mode \(mode) admits connections without TLS: leave it out"
+            } else {
+                "this port has no TLS: keep it on 127.0.0.1, or give --listen none"
+            }
+        return "\(missing), or give --insecure if you trust the network"
+    }
 }

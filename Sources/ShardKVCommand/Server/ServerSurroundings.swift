@@ -40,6 +40,9 @@ final class ServerSurroundings: Surroundings {
         for connections in [peers, bulkPeers] { connections.update(endpoints: endpoints) }
     }
 
+    /// Why no connection to a node is possible although its address answers, by the node's name.
+    var strangers: [String: String] { peers.strangers }
+
     func close() async { for connections in [peers, bulkPeers] { await connections.close() } }
 
     // MARK: Surroundings

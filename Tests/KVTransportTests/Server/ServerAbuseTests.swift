@@ -238,6 +238,7 @@ struct ServerAbuseTests {
             usleep(50_000)
         }
         #expect(try steady.receive()?.header.code == 0)
+        #expect(server.server.slowConnectionCount == 1)
     }
 
     private static func set(bytes: Int) -> [UInt8] {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
@@ -187,5 +188,8 @@ def _unreachable(address: Address, cause: Exception) -> ReplicaError:
         return ReplicaError(StatusCode.UNAVAILABLE, f"no HELLO from {address}: {cause.message}", cause.reason)
     if isinstance(cause, TimeoutError) and not cause.args:
         return ReplicaError(StatusCode.UNAVAILABLE, f"no connection to {address} in time")
+    if isinstance(cause, ssl.SSLError):
+        why = "it does not speak TLS" if getattr(cause, "reason", None) == "WRONG_VERSION_NUMBER" else cause
+        return ReplicaError(StatusCode.UNAVAILABLE, f"no TLS with {address}: {why}", Reason.STRANGER)
     reason = Reason.REFUSED if isinstance(cause, ConnectionRefusedError) else Reason.NONE
     return ReplicaError(StatusCode.UNAVAILABLE, f"cannot connect to {address}: {cause}", reason)
