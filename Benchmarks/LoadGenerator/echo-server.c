@@ -1,11 +1,12 @@
 // The lower bound: a server that does nothing but receive and send what a key-value server would. A request is a kv
 // frame whose auxiliary word says how many payload bytes its reply has. One thread, one epoll, one recv and one send a
-// pass.
+// pass. With a second port it also speaks TLS there, which shows what OpenSSL alone costs.
 #define _GNU_SOURCE
 #include <arpa/inet.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <netinet/tcp.h>
+#include <openssl/ssl.h>
+#include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,10 +22,13 @@
 enum { SHARED_BYTES = 1 << 20, EVENTS = 256, FRAME_RESPONSE = 3 };
 
 static int epoll;
+static Connection plain_listener, secure_listener;
+static SSL_CTX *context;
 static uint8_t input[2 * SHARED_BYTES];
 static const uint8_t payload[SHARED_BYTES];
 
 static void hang_up(Connection *connection) {
+    SSL_free(connection->tls);
     close(connection->socket);
     free(connection->output.bytes);
     free(connection->partial.bytes);
@@ -58,8 +62,8 @@ static bool receive(Connection *connection) {
     size_t kept = partial->end;
     if (kept > 0) memcpy(input, partial->bytes, kept);
     partial->end = 0;
-    ssize_t received = recv(connection->socket, input + kept, SHARED_BYTES, 0);
-    if (received <= 0) return received < 0 && errno == EAGAIN;
+    ptrdiff_t received = connection_receive(connection, input + kept, SHARED_BYTES);
+    if (received < 0) return false;
     size_t end = kept + (size_t)received, start = 0;
     while (end - start >= FRAME_HEADER_BYTES) {
         size_t frame_bytes = FRAME_HEADER_BYTES + (size_t)load32(input + start);
@@ -73,47 +77,74 @@ static bool receive(Connection *connection) {
         partial->end = end - start;
     }
     send_waiting(connection);
-    return true;
+    return received == 0 || !connection_has_buffered(connection) || receive(connection);
 }
 
-static void accept_all(int listener) {
-    for (int descriptor; (descriptor = accept4(listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0;) {
+static void accept_all(const Connection *listener) {
+    for (int descriptor; (descriptor = accept4(listener->socket, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0;) {
         Connection *connection = calloc(1, sizeof *connection);
         if (connection == NULL) exit(2);
         connection->socket = descriptor;
+        if (listener == &secure_listener) {
+            connection->tls = SSL_new(context);
+            if (connection->tls == NULL || SSL_set_fd(connection->tls, descriptor) != 1) exit(2);
+            SSL_set_accept_state(connection->tls);
+        }
         setsockopt(descriptor, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
         struct epoll_event event = { .events = EPOLLIN, .data.ptr = connection };
         epoll_ctl(epoll, EPOLL_CTL_ADD, descriptor, &event);
     }
 }
 
+static void listen_at(Connection *listener, const char *port) {
+    struct sockaddr_in address = { .sin_family = AF_INET, .sin_port = htons((uint16_t)atoi(port)),
+                                   .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    listener->socket = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    setsockopt(listener->socket, SOL_SOCKET, SO_REUSEADDR, &(int){ 1 }, sizeof(int));
+    if (bind(listener->socket, (struct sockaddr *)&address, sizeof address) < 0 || listen(listener->socket, 1024) < 0) {
+        perror("echo-server");
+        exit(2);
+    }
+    struct epoll_event event = { .events = EPOLLIN, .data.ptr = listener };
+    epoll_ctl(epoll, EPOLL_CTL_ADD, listener->socket, &event);
+}
+
+/// OpenSSL at its cheapest: the shortest key, buffers that stay, and one system call for a record.
+static void load_certificate(const char *certificate, const char *key) {
+    context = SSL_CTX_new(TLS_server_method());
+    if (SSL_CTX_use_certificate_chain_file(context, certificate) != 1
+        || SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) != 1) {
+        fprintf(stderr, "echo-server: cannot use %s with %s\n", certificate, key);
+        exit(2);
+    }
+    SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256");
+    SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+    SSL_CTX_set_read_ahead(context, 1);
+    signal(SIGPIPE, SIG_IGN);
+}
+
 int main(int count, char **arguments) {
-    int port = count == 3 && strcmp(arguments[1], "--port") == 0 ? atoi(arguments[2]) : 0;
-    if (port <= 0 || port > 65535) {
-        fputs("usage: echo-server --port N\n", stderr);
+    bool has_tls = count == 7 && strcmp(arguments[3], "--tls") == 0;
+    if ((count != 3 && !has_tls) || strcmp(arguments[1], "--port") != 0 || atoi(arguments[2]) <= 0) {
+        fputs("usage: echo-server --port N [--tls PORT CERTIFICATE KEY]\n", stderr);
         return 2;
     }
     struct rlimit limit;
     getrlimit(RLIMIT_NOFILE, &limit);
     limit.rlim_cur = limit.rlim_max;
     setrlimit(RLIMIT_NOFILE, &limit);
-    struct sockaddr_in address = { .sin_family = AF_INET, .sin_port = htons((uint16_t)port),
-                                   .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
-    int listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &(int){ 1 }, sizeof(int));
-    if (bind(listener, (struct sockaddr *)&address, sizeof address) < 0 || listen(listener, 1024) < 0) {
-        perror("echo-server");
-        return 2;
-    }
     epoll = epoll_create1(EPOLL_CLOEXEC);
-    struct epoll_event event = { .events = EPOLLIN };
-    epoll_ctl(epoll, EPOLL_CTL_ADD, listener, &event);
+    if (has_tls) {
+        load_certificate(arguments[5], arguments[6]);
+        listen_at(&secure_listener, arguments[4]);
+    }
+    listen_at(&plain_listener, arguments[2]);
     for (;;) {
         struct epoll_event events[EVENTS];
         int ready = epoll_wait(epoll, events, EVENTS, -1);
         for (int index = 0; index < ready; index++) {
             Connection *connection = events[index].data.ptr;
-            if (connection == NULL) accept_all(listener);
+            if (connection == &plain_listener || connection == &secure_listener) accept_all(connection);
             else if (events[index].events & EPOLLOUT) send_waiting(connection);
             else if (!receive(connection)) hang_up(connection);
         }

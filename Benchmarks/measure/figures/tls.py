@@ -1,8 +1,9 @@
 """What TLS costs the server, and which protocols and ciphers it accepts.
 
-CPU: Gets of 32 B on 16 connections, at the two ports of one server. A ratio is that of two runs side by side: the
-median of all rounds, and the least and the greatest. The scan fails for a protocol before TLS 1.2, and for a cipher
-without forward secrecy or without authenticated encryption.
+CPU: Gets of 32 B on 16 connections, at the two ports of each server, with TLS 1.3 and AES-128-GCM. The echo server only
+receives and sends: its extra cost is the least that OpenSSL allows. Redis stands in for Valkey, whose package in
+PyPI has no TLS. A ratio is that of two runs side by side: the median of all rounds, and the least and the greatest.
+The scan fails for a protocol before TLS 1.2, and for a cipher without forward secrecy or authenticated encryption.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import sys
 import tempfile
 from argparse import Namespace
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 
@@ -22,9 +23,14 @@ from processes import Process, free_port
 from programs import ROOT, VERSIONS, MeasureError, call, install, python_package
 from report import Report
 from samples import in_turns, middle, ratios, spread
-from servers import Server
+from servers import Server, serving
 
-OPTIONS = {"rounds": (int, 7, 1, "pairs of runs"), "seconds": (float, 0.6, 0.3, "of a run")}
+OPTIONS = {
+    "rounds": (int, 21, 1, "pairs of runs"),
+    "seconds": (float, 0.3, 0.3, "of a run"),
+    "peers": (str, "echo redis", "echo", "of echo and redis"),
+}
+CPU = "server_cpu_us"
 TARGETS = {1: 1.25, 16: 1.20}
 PROTOCOLS = {"SSL 2.0": "sslv2", "SSL 3.0": "sslv3", "TLS 1.0": "tlsv1"}
 PROTOCOLS |= {f"TLS 1.{minor}": f"tlsv1_{minor}" for minor in (1, 2, 3)}
@@ -33,28 +39,57 @@ STRONG = re.compile(r"(TLS_|ECDHE-(ECDSA|RSA)-)(AES_?\d+.GCM|CHACHA20.POLY1305).
 
 
 @contextmanager
-def secured() -> Iterator[tuple[Server, dict[str, int]]]:
-    """A server at its plain port, and its ports with TLS."""
+def certificate() -> Iterator[tuple[str, str]]:
+    """Its file, and that of its key."""
     install("openssl:openssl")
-    ports = {"ShardKV": free_port(), "gRPC": free_port()}
     with tempfile.TemporaryDirectory(prefix="shardkv-measure.") as folder:
         call(ROOT / "scripts/make-certificates.sh", folder, "n1@127.0.0.1")
-        files = {"tls_certificate": f"{folder}/n1.pem", "tls_key": f"{folder}/n1.key"}
-        tls, grpc = (f"127.0.0.1:{port}" for port in ports.values())
-        with one_node(**files, tls_listen=tls, grpc_listen=grpc) as server:
-            yield server, ports
+        yield f"{folder}/n1.pem", f"{folder}/n1.key"
+
+
+@contextmanager
+def secured() -> Iterator[tuple[Server, dict[str, int]]]:
+    """A server at its plain port, and its ports with TLS."""
+    ports = {"ShardKV": free_port(), "gRPC": free_port()}
+    tls, grpc = (f"127.0.0.1:{port}" for port in ports.values())
+    with (
+        certificate() as (pem, key),
+        one_node(tls_certificate=pem, tls_key=key, tls_listen=tls, grpc_listen=grpc) as node,
+    ):
+        yield node, ports
+
+
+@contextmanager
+def secured_peer(peer: str) -> Iterator[tuple[Server, int]]:
+    """A peer at its plain port, and its port with TLS."""
+    port = free_port()
+    with certificate() as (pem, key):
+        files = ["--tls-cert-file", pem, "--tls-key-file", key, "--tls-auth-clients", "no"]
+        resp = ["--tls-port", port, *files, "--tls-ciphersuites", "TLS_AES_128_GCM_SHA256"]
+        with serving(peer, options=["--tls", port, pem, key] if peer == "echo" else resp) as server:
+            yield server, port
 
 
 def cpu(report: Report, options: Namespace) -> None:
-    with secured() as (plain, ports):
-        plain.fill(depth=64)
-        secure = replace(plain, port=ports["ShardKV"])
+    with ExitStack() as stack:
+        node, ports = stack.enter_context(secured())
+        servers = {"ShardKV": (node, ports["ShardKV"])}
+        servers |= {peer: stack.enter_context(secured_peer(peer)) for peer in options.peers.split()}
+        runs = {}
+        for name, (plain, port) in servers.items():
+            plain.fill(depth=64)
+            runs[name] = partial(plain.run, seconds=options.seconds)
+            runs[f"{name} TLS"] = partial(replace(plain, port=port).run, seconds=options.seconds, tls=True)
         for depth, target in TARGETS.items():
-            run = partial(Server.run, depth=depth, seconds=options.seconds)
-            runs = in_turns(options.rounds, {"plain": partial(run, plain), "TLS": partial(run, secure, tls=True)})
-            cells = {f"{name}, µs": f"{middle(results, 'server_cpu_us'):.2f}" for name, results in runs.items()}
-            ratio = spread(ratios(runs["TLS"], runs["plain"], "server_cpu_us"))
-            report.row({"CPU of a Get": f"P={depth}", **cells, "TLS / plain": f"{ratio}, target {target:.2f}"})
+            results = in_turns(options.rounds, {name: partial(run, depth=depth) for name, run in runs.items()})
+            for name in servers:
+                plain, secure = results[name], results[f"{name} TLS"]
+                ratio = spread(ratios(secure, plain, CPU))
+                cells = {"plain, µs": f"{middle(plain, CPU):.2f}", "TLS, µs": f"{middle(secure, CPU):.2f}"}
+                cells["TLS / plain"] = f"{ratio}, target {target:.2f}" if name == "ShardKV" else ratio
+                ours = spread(ratios(results["ShardKV TLS"], secure, CPU))
+                cells["ShardKV / it, both with TLS"] = "" if name == "ShardKV" else ours
+                report.row({"CPU of a Get": f"P={depth}", "server": name, **cells})
 
 
 def by_sslyze(port: int) -> dict[str, list[str]]:
