@@ -34,12 +34,12 @@ scripts/generate-proto.sh --check
 clients/python/tools/generate-proto.sh --check
 python3 proto/conformance/generator --check
 
-step "build"
 # The same options for building and testing, or the tests would build everything anew.
 checks=(-Xswiftc -warnings-as-errors --explicit-target-dependency-import-check error)
-swift build --build-tests "${checks[@]}"
 export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
 if [ -n "$quick" ]; then
+    step "build"
+    swift build --build-tests "${checks[@]}"
     step "tests without processes"
     swift test "${checks[@]}" --no-parallel --skip 'IntegrationTests|KVRegistryTests'
     exit
@@ -47,10 +47,14 @@ fi
 
 step "release build"
 # The tests of processes run the program that users run.
-swift build -c release --product shardkv
-SHARDKV_BINARY=$(swift build -c release --product shardkv --show-bin-path)/shardkv
-SHARDKV_FAKE_CLUSTER=$(swift build "${checks[@]}" --show-bin-path)/shardkv-fake-cluster
-export SHARDKV_BINARY SHARDKV_FAKE_CLUSTER
+swift build -c release
+programs=$(swift build -c release --show-bin-path)
+export SHARDKV_BINARY=$programs/shardkv SHARDKV_FAKE_CLUSTER=$programs/shardkv-fake-cluster
+
+# The next steps wait for servers much of the time. The debug build takes the CPU that they leave.
+nice -n 19 swift build --build-tests "${checks[@]}" >.build/debug-build.log 2>&1 &
+debug_build=$!
+trap 'kill "$debug_build" 2>/dev/null || true' EXIT
 
 step "instructions per request"
 # A change that is meant to cost more records so: python3 Benchmarks/measure instructions --save
@@ -69,6 +73,10 @@ step "C client"
 make -C clients/c --silent check check-sanitizers
 # valgrind takes some thirty times as long for the same.
 SHARDKV_FUZZ_ITERATIONS=300 make -C clients/c --silent check-valgrind
+
+step "rest of the debug build"
+wait "$debug_build" || fail "the debug build failed: $(cat .build/debug-build.log)"
+trap - EXIT
 
 step "simulation"
 scripts/simulate.sh --histories "${SHARDKV_SIMULATIONS:-300}" --seed 1
