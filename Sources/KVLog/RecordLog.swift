@@ -29,6 +29,9 @@ package final class RecordLog: Sendable {
         package var milliseconds: UInt64
     }
 
+    /// A sixteenth of the buffer waits for the disk.
+    package var isBusy: Bool { signals.bufferedBytes.load(ordering: .relaxed) > signals.maxBufferedBytes / 16 }
+
     private let segmentBytes: Int
     private let signals: LogSignals
     private let notes: LogNotes

@@ -79,12 +79,14 @@ import Testing
         let large = SetRequest(key: [1], value: Array(repeating: 1, count: 3000), version: Version(time: 9, writer: 2))
         _ = server.exchange(Server.frame(.set, 1, large.encoded()))
         server.node.flushLog()
+        _ = server.exchange([])
         for version in [large.version, Version(time: 1, writer: 2)] {
             let stale = Server.frame(.set, 2, SetRequest(key: [1], value: [], version: version).encoded())
-            // The limit ends each batch behind its second request.
-            _ = server.exchange(stale + stale + stale + stale, outputLimit: 5000)
-            #expect(server.handler.lateBytes == 6000)
+            #expect(server.exchange(stale + stale, outputLimit: 5000).isEmpty && server.handler.lateBytes == 6000)
+            // The log has the record twice more, and takes it no further time before its flush.
+            #expect(server.exchange(stale).map { Reason(rawValue: UInt8($0.header.code >> 8)) } == [.overloaded])
             server.node.flushLog()
+            #expect(server.exchange([]).map(\.header.code) == [0, 0])
         }
     }
 

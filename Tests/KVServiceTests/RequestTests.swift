@@ -2,6 +2,7 @@ import KVCore
 import KVSharding
 import KVStorage
 import KVWire
+import Synchronization
 import Testing
 
 @testable import KVService
@@ -21,6 +22,15 @@ import Testing
         let found = self.code(body)
         #expect(found?.0 == code)
         #expect(found?.1 == reason)
+    }
+
+    /// Records stay under way to a replica that hangs, also when their writers have left.
+    @Test func writesAreRefusedWhileTooMuchIsUnderWay() throws {
+        let server = Server(memoryLimitBytes: 64 << 20)
+        server.node.table.setReadsUntil(1, 0)
+        server.node.broadcastBytes.store(32 << 20, ordering: .relaxed)
+        expect(.resourceExhausted, .overloaded) { try server.call(SetRequest(key: server.key(), value: [1])) }
+        _ = try server.call(SetRequest(key: server.key(shard: 2), value: [1]))
     }
 
     @Test func setThenGetThenDelete() throws {

@@ -14,6 +14,13 @@ extension Node {
     /// The size at which a message ends, unless its only record is larger.
     private var messageBytes: Int { min(256 << 10, limits.maxPayloadBytes - StoreRequest.partBytes) }
 
+    /// The records under way leave room for another one. They stay under way when their writers have left.
+    var mayBroadcast: Bool {
+        let bytes = broadcastBytes.load(ordering: .relaxed)
+        if bytes <= Self.bulkBytes { return true }
+        return bytes < max(pool.limitBytes == 0 ? 1 << 30 : pool.limitBytes / 3, 4 * limits.maxPayloadBytes)
+    }
+
     func broadcast(_ broadcasts: [Broadcast]) {
         var batches = NodeLists<Broadcast.Round>()
         for broadcast in broadcasts {

@@ -24,6 +24,8 @@ enum Refusal {
     case noDisk(shard: Int)
     /// A durable write, while the disk takes none.
     case diskFails
+    /// The other replicas, or the disk, are too far behind.
+    case overloaded
     /// A method for other servers, asked by a connection that has not proved to be one.
     case notPeer
 
@@ -63,6 +65,7 @@ enum Refusal {
                 reason: .overloaded,
                 retryAfterMilliseconds: 1000
             )
+        case .overloaded: Overload.error
         case .notPeer:
             RPCError(
                 .unauthenticated,

@@ -38,6 +38,10 @@ extension NodeHandler {
             return refusal
         }
         let isAlone = node.table.readsUntil(shard) == ShardTable.alone
+        if !isAlone && !node.mayBroadcast {
+            target.pointee.stripe.unlock()
+            return .overloaded
+        }
         if mutation.pointee.version.milliseconds >= Self.lastYear, !followsRecord(mutation, at: target) {
             target.pointee.stripe.unlock()
             return .lateVersion

@@ -1,4 +1,5 @@
 import KVCore
+import KVLog
 import KVStorage
 import KVWire
 
@@ -19,6 +20,8 @@ extension NodeHandler {
         case failed(Version)
         /// The condition fails by a record that others may not have: they are told of it first.
         case unclear
+        /// The answer needs a large record in the log once more, and the disk is behind.
+        case overloaded
     }
 
     /// The stripe is locked.
@@ -33,6 +36,7 @@ extension NodeHandler {
         let hasCondition = !mutation.pointee.condition.isNone
         let current = target.pointee.stripe.find(mutation.pointee.key, hash: target.pointee.hash)
         if let current, current.version == version, !version.isNone {
+            guard mayLogAgain(current, for: mutation) else { return .overloaded }
             return .isStored(pending: pending(current, for: mutation, isAlone: isAlone, now: now))
         }
         if hasCondition, let failure = failure(of: mutation, current, of: target, isAlone: isAlone, now: now) {
@@ -48,9 +52,16 @@ extension NodeHandler {
         }
         if version > greatest { return .store(version) }
         guard let current else { return .superseded(greatest, pending: nil) }
+        guard mayLogAgain(current, for: mutation) else { return .overloaded }
         let pending = pending(current, for: mutation, isAlone: isAlone, now: now)
         let cameLater = isNewer(current.version, thanCallOf: mutation, of: target.pointee.shard, now: now)
         return cameLater ? .overwritten(pending: pending) : .superseded(greatest, pending: pending)
+    }
+
+    /// Small requests must not fill the log's buffer with large records: it would drop those of others.
+    private func mayLogAgain(_ current: RecordView, for mutation: UnsafePointer<MutationView>) -> Bool {
+        guard current.value.count > 1024, isDurable(mutation), let log = node.log else { return true }
+        return !log.records.isBusy
     }
 
     /// A copy of the record in place, if the write's answer has to wait for it.
