@@ -27,6 +27,9 @@ extension ProcessTests {
             #expect(try ask(port, "GET /").hasPrefix("HTTP/1.1 404 "))
             #expect(try ask(port, "DELETE /metrics").hasPrefix("HTTP/1.1 405 "))
             #expect(try ask(port, "nonsense").hasPrefix("HTTP/1.1 400 "))
+            let withBody = try RawConnection(port)
+            withBody.send(Array("GET /healthz HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n".utf8))
+            #expect(withBody.receiveAll().isEmpty)
         }
 
         @Test func prometheusTakesItsMetricsAndItsAlarms() async throws {

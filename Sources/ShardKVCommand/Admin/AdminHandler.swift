@@ -8,22 +8,27 @@ final class AdminHandler: ChannelInboundHandler {
 
     private let admin: AdminServer
     private var request: HTTPRequestHead?
+    /// Requests that were pipelined behind the first are ignored.
+    private var isDone = false
 
     init(_ admin: AdminServer) { self.admin = admin }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if isDone { return }
         switch unwrapInboundIn(data) {
         case .head(let head): request = head
-        case .body: break
+        // No request here has a body, and one in tiny chunks takes long to parse.
+        case .body:
+            isDone = true
+            context.close(promise: nil)
         case .end:
+            isDone = true
             guard let request else { return }
             guard request.method == .GET || request.method == .HEAD else {
                 return write(.init(status: .methodNotAllowed, body: "only GET and HEAD\n"), to: request, context)
             }
             let path = String(request.uri.prefix { $0 != "?" })
-            // Not on the event loop, which other nodes wait for: a status of many shards takes a while.
-            context.eventLoop.makeFutureWithTask { [admin] in admin.response(to: path) }
-                .assumeIsolated().whenSuccess { self.write($0, to: request, context) }
+            write(admin.response(to: path), to: request, context)
         }
     }
 

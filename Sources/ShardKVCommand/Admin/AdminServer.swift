@@ -20,6 +20,9 @@ final class AdminServer: Sendable {
     /// Beyond them the oldest ends, so that this port cannot take the files of the node.
     private static let maxConnections = 64
 
+    /// A thread of its own: the connections to other nodes must not wait for this port.
+    private static let eventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+
     private let channels = Mutex<[any Channel]>([])
     private let server = Mutex<NodeServer?>(nil)
 
@@ -27,7 +30,7 @@ final class AdminServer: Sendable {
     static func start(at address: ListenAddress, logger: Logger) async throws(CommandFailure) -> AdminServer {
         let admin = AdminServer()
         do {
-            let channel = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+            let channel = try await ServerBootstrap(group: eventLoopGroup)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
                 .childChannelInitializer { channel in
                     admin.admit(channel)
