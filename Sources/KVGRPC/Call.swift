@@ -44,6 +44,11 @@ final class Call {
     var cancel: (@Sendable () -> Void)?
     /// Bytes came or went since the last look for stalled calls.
     var hasMoved = true
+    /// It owed bytes, or was owed some, at that look.
+    var wasMidway = false
+    /// What its headers showed, if that allowed the call, and when that was judged.
+    var token: [UInt8]?
+    var judgedAt = UInt64.max
 
     init(stream: Int32, deadline: UInt64) {
         self.stream = stream

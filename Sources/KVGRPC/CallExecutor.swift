@@ -9,6 +9,9 @@ final class CallExecutor {
     /// the next one.
     private static let patience: UInt64 = 250
 
+    /// How long a routed call is tried at most, in milliseconds (proto/PROTOCOL.md).
+    private static let longestCall: UInt64 = 20_000
+
     private let handler: any RequestHandler
     private let router: any RequestRouter
     private let answers: any LateAnswers
@@ -27,6 +30,7 @@ final class CallExecutor {
     /// Executes what is ready, as long as the client takes the answers.
     /// - Parameter now: milliseconds of the steady clock.
     func execute(_ connection: HTTP2Connection, now: UInt64) {
+        connection.judgeLateCalls(now: now)
         var next = 0
         while next < connection.ready.count && connection.outputBytes < Self.outputLimit {
             var count = 0
@@ -43,11 +47,14 @@ final class CallExecutor {
             }
             let batch = UnsafeBufferPointer(rebasing: requests[..<count])
             let answered = handler.handle(batch, now: now, outputLimit: Self.outputLimit, output: responses)
-            for call in connection.ready[next..<next + answered] { call.isReady = false }
+            let range = next..<next + answered
+            for call in connection.ready[range] { call.isReady = false }
             next += answered
-            connection.setLateBytes(handler.lateBytes, of: connection.ready[next - 1])
             deliver(responses.bytes, to: connection, now: now)
             responses.clear()
+            if handler.lateBytes > 0, let late = connection.ready[range].last(where: { $0.ending == nil }) {
+                connection.setLateBytes(handler.lateBytes, of: late)
+            }
         }
         connection.ready.removeFirst(next)
     }
@@ -133,7 +140,8 @@ final class CallExecutor {
             connection: connection.number,
             requestID: UInt32(bitPattern: call.stream)
         )
-        call.cancel = router.route(method, Array(message), timeoutMilliseconds: call.deadline - now, reply)
+        let timeout = min(call.deadline - now, Self.longestCall)
+        call.cancel = router.route(method, Array(message), timeoutMilliseconds: timeout, reply)
     }
 
     private func check(_ request: ProtobufFields, _ call: Call, _ connection: HTTP2Connection) {

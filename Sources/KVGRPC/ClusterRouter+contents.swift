@@ -7,11 +7,18 @@ internal import ShardKV
 /// The pages of a shard's contents come from one node, whichever node's gRPC port is asked: its name stands before its
 /// page token.
 extension ClusterRouter {
+    private static let maxTokenBytes = 1024
+    private static let invalidToken = RPCError(.invalidArgument, "invalid page token: use the one of the previous page")
+
     func contents(
         _ request: GetShardContentsRequest,
         _ timeoutMilliseconds: UInt64,
         _ reply: ReplyAddress
     ) -> @Sendable () -> Void {
+        guard request.pageToken.count <= Self.maxTokenBytes else {
+            reply.send(Self.invalidToken)
+            return {}
+        }
         let task = Task {
             do throws(RPCError) {
                 reply.send(try await contents(request, timeoutMilliseconds))
@@ -28,25 +35,39 @@ extension ClusterRouter {
         var nodes = try await members(of: request.shard, timeoutMilliseconds)
         if !request.pageToken.isEmpty {
             guard let (node, token) = Self.split(request.pageToken), client.cluster.shardMap?.nodes[node] != nil else {
-                throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page")
+                throw Self.invalidToken
             }
             (nodes, request.pageToken) = ([node], token)
         }
         var failure = RPCError(.unavailable, "shard \(request.shard) has no replica", reason: .notReady)
         for node in nodes {
-            do throws(CallFailure) {
-                var response = try await client.cluster.send(
-                    request,
-                    to: node,
-                    timeoutMilliseconds: timeoutMilliseconds / UInt64(nodes.count)
-                )
+            do throws(RPCError) {
+                var response = try await page(request, from: node, timeoutMilliseconds / UInt64(nodes.count))
                 if !response.nextPageToken.isEmpty {
                     response.nextPageToken = Array(node.utf8) + [0] + response.nextPageToken
                 }
                 return response
-            } catch { failure = error.asRPCError }
+            } catch { failure = error }
         }
         throw failure
+    }
+
+    private func page(
+        _ request: GetShardContentsRequest,
+        from node: String,
+        _ timeoutMilliseconds: UInt64
+    ) async throws(RPCError) -> GetShardContentsResponse {
+        let began = ContinuousClock.now
+        let result = await gate.inTurn(at: node) { () -> Result<GetShardContentsResponse, RPCError> in
+            let waited = UInt64((ContinuousClock.now - began) / .milliseconds(1))
+            guard waited < timeoutMilliseconds else { return .failure(Overload.error) }
+            do throws(CallFailure) {
+                return .success(
+                    try await client.cluster.send(request, to: node, timeoutMilliseconds: timeoutMilliseconds - waited)
+                )
+            } catch { return .failure(error.asRPCError) }
+        }
+        return try (result ?? .failure(Overload.error)).get()
     }
 
     private static func split(_ token: [UInt8]) -> (node: String, token: [UInt8])? {

@@ -8,6 +8,7 @@ package import ShardKV
 /// and a budget for retries.
 package struct ClusterRouter: RequestRouter {
     let client: ShardKVClient
+    let gate = PageGate()
 
     package init(_ client: ShardKVClient) { self.client = client }
 

@@ -72,13 +72,26 @@ extension HTTP2Connection {
         guard let endpoint = call.endpoint else {
             return fail(call, RPCError(.unimplemented, "this server knows no such method"))
         }
-        if let refusal = refusal(of: endpoint) { return fail(call, refusal) }
-        if case .store = endpoint { isTrusted = true }
+        if let refusal = refusal(of: endpoint, token) { return fail(call, refusal) }
+        guard case .store = endpoint else { return }
+        isTrusted = true
+        (call.token, call.judgedAt) = (token, now)
     }
+
+    /// Judges calls again that are executed long after their headers came: their token may be revoked by now.
+    func judgeLateCalls(now: UInt64) {
+        guard callGuard != nil else { return }
+        for call in ready where now > call.judgedAt && now - call.judgedAt > Self.verdictMilliseconds {
+            call.judgedAt = now
+            if let endpoint = call.endpoint, let refusal = refusal(of: endpoint, call.token) { fail(call, refusal) }
+        }
+    }
+
+    private static let verdictMilliseconds: UInt64 = 100
 
     /// Health and reflection tell nothing that is secret, and Kubernetes asks for health without TLS. All else is
     /// judged here, before its request is kept, executed or routed: other nodes do what this one asks.
-    private func refusal(of endpoint: Endpoint) -> RPCError? {
+    private func refusal(of endpoint: Endpoint, _ token: [UInt8]?) -> RPCError? {
         guard case .store(let method) = endpoint else { return nil }
         if needsTLS {
             return RPCError(.invalidArgument, "the server speaks TLS at this port: make a secure channel to it")

@@ -55,7 +55,7 @@ final class EchoHandler: RequestHandler {
     func maintain(now: UInt64) -> Int { 20 }
 }
 
-/// Fails Sets as overloaded, and answers all else with the value `routed`.
+/// Fails Sets as overloaded, answers Deletes with their time-out, and all else with the value `routed`.
 struct EchoRouter: RequestRouter {
     func route(
         _ method: Method,
@@ -66,16 +66,20 @@ struct EchoRouter: RequestRouter {
         if method == .set {
             reply.send(RPCError(.resourceExhausted, "busy", reason: .overloaded, retryAfterMilliseconds: 1020))
         } else {
-            reply.send(GetResponse(value: Array("routed".utf8), wasFound: true))
+            let value = method == .delete ? "\(timeoutMilliseconds) ms" : "routed"
+            reply.send(GetResponse(value: Array(value.utf8), wasFound: true))
         }
         return {}
     }
 }
 
-/// Lets only one token in.
+/// Lets the token `right` in, and the token `once` a single time.
 final class OneTokenGuard: CallGuard {
+    private var wasUsed = false
+
     func refusal(of method: Method, token: [UInt8]?, connection: UInt64, names: [String]) -> RPCError? {
-        token == Array("right".utf8) ? nil : RPCError(.unauthenticated, "no token for \(method.name)")
+        if token == Array("once".utf8) && !exchange(&wasUsed, with: true) { return nil }
+        return token == Array("right".utf8) ? nil : RPCError(.unauthenticated, "no token for \(method.name)")
     }
 }
 

@@ -1,3 +1,4 @@
+import Glibc
 import KVSecurity
 import KVServer
 import KVWire
@@ -25,6 +26,18 @@ struct SecurityTests {
             #expect(client.answer(to: client.send(path, Self.get)).status == "16", "\(path)")
         }
         #expect(client.answer(to: client.send("/grpc.health.v1.Health/Check", [])).messages == [[8, 1]])
+    }
+
+    @Test(arguments: [("once", "16"), ("right", "0")])
+    func aCallThatArrivesSlowlyIsJudgedAgain(token: String, status: String) throws {
+        let server = try GRPCTestServer(isGuarded: true)
+        let client = try HTTP2Probe(server.address)
+        let call = client.call("/kv.Kv/Get", Self.get, [("authorization", "Bearer \(token)"), ("grpc-timeout", "1H")])
+        client.send(Array(call.bytes.dropLast()))
+        while server.heldBytes == 0 { usleep(1000) }
+        usleep(150_000)
+        client.send([call.bytes.last!])
+        #expect(client.answer(to: call.stream).status == status)
     }
 
     private func secureServer(acceptsPlain: Bool = false) throws -> GRPCTestServer {
