@@ -192,7 +192,7 @@ let package = Package(
         ),
         .testTarget(
             name: "KVSecurityTests",
-            dependencies: ["KVSecurity", "TestCertificates"],
+            dependencies: ["COpenSSL", "KVSecurity", "TestCertificates"],
             swiftSettings: settings
         ),
         .testTarget(

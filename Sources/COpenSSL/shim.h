@@ -12,6 +12,8 @@ static inline int openssl_set_least_version(SSL_CTX *context, int version) {
 
 static inline void openssl_set_mode(SSL_CTX *context, long mode) { SSL_CTX_set_mode(context, mode); }
 
+static inline void openssl_clear_mode(SSL_CTX *context, long mode) { SSL_CTX_clear_mode(context, mode); }
+
 static inline void openssl_keep_no_sessions(SSL_CTX *context) {
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(context, 0);
@@ -42,3 +44,20 @@ static inline void openssl_choose_protocols(SSL_CTX *context) {
 }
 
 static inline void openssl_mark_http2(SSL *connection) { SSL_set_app_data(connection, connection); }
+
+// Refuses key exchanges in finite fields (groups 256 to 511): with the largest, a stranger gets a tenth of a second of
+// CPU for each handshake. The system's configuration still decides among the other groups.
+
+typedef int (*openssl_security_check)(const SSL *, const SSL_CTX *, int, int, int, void *, void *);
+
+static int openssl_check_group(
+    const SSL *connection, const SSL_CTX *context, int operation, int bits, int nid, void *other, void *usual) {
+    int is_group = (operation & SSL_SECOP_OTHER_TYPE) == SSL_SECOP_OTHER_CURVE;
+    if (is_group && ((const unsigned char *)other)[0] == 1) return 0;
+    return ((openssl_security_check)usual)(connection, context, operation, bits, nid, other, NULL);
+}
+
+static inline void openssl_forbid_finite_fields(SSL_CTX *context) {
+    SSL_CTX_set0_security_ex_data(context, (void *)SSL_CTX_get_security_callback(context));
+    SSL_CTX_set_security_callback(context, openssl_check_group);
+}

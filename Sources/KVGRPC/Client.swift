@@ -20,10 +20,12 @@ final class Client {
     private(set) var isDismissed = false
     /// The epoll events that it is registered for.
     var interest = Epoll.readable
-    /// Bytes came or went since the last look for stalled clients.
-    var hasMoved = true
+    /// The bytes that came or went since the last look for stalled clients. A new client counts as one that moved.
+    private(set) var movedBytes = 1
     /// What the server's budget was charged for it.
     var chargedBytes = 0
+    /// The same, as long as it was allowed no call; otherwise 0.
+    var strangerBytes = 0
 
     /// - Parameter workspace: shared by the clients of a loop.
     init(socket: Int32, http2: HTTP2Connection, tls: TLSLayer?, workspace: TLSWorkspace) {
@@ -42,15 +44,15 @@ final class Client {
 
     /// It leaves its bytes unread, or has yet to say that it speaks HTTP/2, and nothing has moved since the last time.
     func isStalled() -> Bool {
-        defer { hasMoved = false }
-        return isDismissed || !hasMoved && (hasUnsent || !http2.isEstablished)
+        defer { movedBytes = 0 }
+        return isDismissed || movedBytes == 0 && (hasUnsent || !http2.isEstablished)
     }
 
     /// Returns how many bytes arrived, 0 = none now; nil = the connection has ended.
     func receive(into room: UnsafeMutableRawBufferPointer) -> Int? {
         let count = linux_receive(socket, room.baseAddress, room.count)
         if count > 0 {
-            hasMoved = true
+            movedBytes += count
             return count
         }
         return count < 0 && Self.isTemporary(errno) ? 0 : nil
@@ -75,7 +77,7 @@ final class Client {
     private func send(_ bytes: UnsafeRawBufferPointer) -> Int? {
         if bytes.isEmpty { return 0 }
         let count = tls?.send(bytes, by: workspace.output, transmit) ?? transmit(bytes)
-        if count > 0 { hasMoved = true }
+        if count > 0 { movedBytes += count }
         return count >= 0 ? count : Self.isTemporary(errno) ? 0 : nil
     }
 

@@ -31,10 +31,10 @@ final class GRPCLoop {
     private let callGuard: (any CallGuard)?
     private let executor: CallExecutor
     let clock = SteadyClock()
-    let workspace = TLSWorkspace()
+    let workspace: TLSWorkspace
     let input = UnsafeMutableRawBufferPointer.allocate(byteCount: bufferBytes, alignment: 64)
     private let output = OutputBuffer(capacity: bufferBytes)
-    private var clients: [UInt64: Client] = [:]
+    private(set) var clients: [UInt64: Client] = [:]
     private var lastNumber = firstNumber - 1
     private var isDraining = false
     /// When the listener is waited for again; nil = it is now.
@@ -52,6 +52,7 @@ final class GRPCLoop {
         logger: Logger
     ) {
         self.configuration = configuration
+        workspace = TLSWorkspace(budgetBytes: configuration.budgetBytes, loopCount: configuration.threadCount)
         self.listener = listener
         self.epoll = epoll
         self.mailbox = mailbox
@@ -87,6 +88,7 @@ final class GRPCLoop {
                 }
             }
             takeLateAnswers()
+            endStrangersOverBudget()
             noticeState()
             let now = clock.milliseconds
             if now >= nextMaintenance {
@@ -150,35 +152,53 @@ final class GRPCLoop {
     /// - Returns: false = that is this one.
     private func charge(_ client: Client) -> Bool {
         let change = client.heldBytes - client.chargedBytes
-        if change == 0 { return true }
         client.chargedBytes += change
+        chargeStranger(client, bytes: client.http2.isTrusted ? 0 : client.chargedBytes)
+        if change == 0 { return true }
         gauges.heldBytes.add(change, ordering: .relaxed)
         while change > 0, gauges.heldBytes.load(ordering: .relaxed) > configuration.budgetBytes {
             let rank = { (client: Client) in
                 (client.http2.isTrusted ? 0 : min(1, client.chargedBytes), client.chargedBytes)
             }
             guard let largest = clients.values.max(by: { rank($0) < rank($1) }), rank(largest) > rank(client) else {
-                return false
+                // Other loops end their strangers in their next pass.
+                let trusted = gauges.heldBytes.load(ordering: .relaxed) - gauges.strangerBytes.load(ordering: .relaxed)
+                return client.http2.isTrusted && trusted <= configuration.budgetBytes
             }
             refuse(largest)
         }
         return true
     }
 
-    private func close(_ client: Client) {
+    private func chargeStranger(_ client: Client, bytes: Int) {
+        let change = bytes - exchange(&client.strangerBytes, with: bytes)
+        if change != 0 { gauges.strangerBytes.add(change, ordering: .relaxed) }
+    }
+
+    private func endStrangersOverBudget() {
+        while gauges.heldBytes.load(ordering: .relaxed) > configuration.budgetBytes,
+            let largest = clients.values.max(by: { $0.strangerBytes < $1.strangerBytes }), largest.strangerBytes > 0
+        { refuse(largest) }
+    }
+
+    func close(_ client: Client) {
         guard clients.removeValue(forKey: client.http2.number) != nil else { return }
+        workspace.endHandshake(of: client.http2.number)
         client.http2.closeAll()
         gauges.heldBytes.subtract(client.chargedBytes, ordering: .relaxed)
+        chargeStranger(client, bytes: 0)
         gauges.connectionCount.subtract(1, ordering: .relaxed)
         handler.ended(connection: client.http2.number)
     }
 
     private func endStalled() {
         for client in Array(clients.values) {
+            let isSlow =
+                client.movedBytes < configuration.leastBytesPerSecond * Int(configuration.patienceMilliseconds) / 1000
             if client.isStalled() {
                 close(client)
             } else if !client.http2.calls.isEmpty {
-                client.http2.endStalledCalls()
+                client.http2.endStalledCalls(isSlow: isSlow)
                 advance(client)
             }
         }

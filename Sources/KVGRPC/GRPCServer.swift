@@ -23,6 +23,8 @@ package final class GRPCServer: Sendable {
         /// Who owes bytes, or does not take those that it is owed, is given up when none moved for this time, at the
         /// latest after twice as long.
         package var patienceMilliseconds: UInt64 = 15_000
+        /// A call that owes bytes, or is owed some, for that whole time ends if its connection is slower than this.
+        package var leastBytesPerSecond = 0
 
         package init(listener: ListenerConfiguration, maxPayloadBytes: Int) {
             self.listener = listener
@@ -138,4 +140,6 @@ final class Gauges: Sendable {
     let isStopping = Atomic(false)
     let connectionCount = Atomic(0)
     let heldBytes = Atomic(0)
+    /// The part of it that clients hold who were allowed no call.
+    let strangerBytes = Atomic(0)
 }

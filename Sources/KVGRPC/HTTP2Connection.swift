@@ -88,12 +88,14 @@ final class HTTP2Connection {
     func refuse() { nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM.rawValue) }
 
     /// Ends calls that owe or are owed bytes, none of which has moved since the last time.
-    func endStalledCalls() {
+    /// - Parameter isSlow: few bytes have moved on the connection. Then calls end that owed bytes last time too.
+    func endStalledCalls(isSlow: Bool) {
         for call in calls.values {
-            if !call.hasMoved, !call.isRequestComplete || !call.output.isEmpty {
+            let isMidway = !call.isRequestComplete || !call.output.isEmpty
+            if isMidway, !call.hasMoved || isSlow && call.wasMidway && call.endpoint != .reflection {
                 reset(call, NGHTTP2_CANCEL)
             }
-            call.hasMoved = false
+            (call.hasMoved, call.wasMidway) = (false, isMidway)
         }
     }
 

@@ -10,9 +10,6 @@ struct Acceptor {
     private let loops: [LoopMailbox]
     private var nextLoop = 0
     private var lastNumber: UInt64 = 0
-    let maxConnections: Int
-    /// How many of them are for other nodes and operators.
-    let reservedConnections: Int
     /// When it accepts again, on the monotonic clock, after the system was out of files or memory; nil = it accepts.
     private(set) var resumesAt: UInt64?
 
@@ -24,11 +21,9 @@ struct Acceptor {
     private static let pauseMilliseconds: UInt64 = 200
     private static let warningMilliseconds: UInt64 = 60_000
 
-    init(listeners: [Listener], loops: [LoopMailbox], maxConnections: Int, reservedConnections: Int) {
+    init(listeners: [Listener], loops: [LoopMailbox]) {
         self.listeners = listeners
         self.loops = loops
-        self.maxConnections = maxConnections
-        self.reservedConnections = reservedConnections
     }
 
     var secureListener: Listener? { listeners.first(where: \.isSecure) }

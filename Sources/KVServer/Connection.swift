@@ -21,6 +21,8 @@ struct Connection: ~Copyable {
         case begun
         /// Its next request tells.
         case greeted
+        /// It has shown a token. If that gives it no place, its next request tells.
+        case proved
         /// It has asked for something.
         case served
         /// It has asked for the status, and stays until another one needs its place.
@@ -30,8 +32,10 @@ struct Connection: ~Copyable {
     let socket: Int32
     /// Nil = its bytes are on the socket as they are.
     var tls: TLSLayer?
-    /// When it must have shown a token, where the server wants one, by the monotonic clock; 0 = that is over.
-    var proofDeadline: UInt64 = 0
+    /// It is in its handshake, or has not shown the token that the server wants.
+    var isStranger = true
+    /// By the monotonic clock.
+    var acceptedAt: UInt64 = 0
     var protocolState: ServerConnection
     var phase = Phase.open
     /// What arrived and is not handled yet: an incomplete frame, or whole ones that wait for `output` to drain.

@@ -112,7 +112,7 @@ extension ServerLoop {
         of connection: Connection.Pointer,
         handler: some RequestHandler
     ) {
-        let progress = answer(bytes, of: connection, handler: handler)
+        let progress = answer(bytes, of: connection, requestLimit: configuration.maxRequestsPerTurn, handler: handler)
         if progress.consumed < bytes.count {
             connection.pointee.input.replace(with: UnsafeRawBufferPointer(rebasing: bytes[progress.consumed...]))
             if progress.consumed > 0 { beginFrame(connection) }

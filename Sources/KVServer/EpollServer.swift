@@ -43,9 +43,7 @@ package final class EpollServer: Sendable {
     /// The connections that are open now, over all loops.
     package var connectionCount: Int { gauges.connectionCount.load(ordering: .relaxed) }
 
-    private var maxConnections: Int { configuration.maxConnections ?? OpenFileLimit.maxConnections }
-
-    private var reservedConnections: Int { configuration.reservedConnections ?? min(64, maxConnections / 4) }
+    var strangerCount: Int { gauges.strangerCount.load(ordering: .relaxed) }
 
     /// How many connections ended because they sent a request or read an answer too slowly.
     package var slowConnectionCount: Int { gauges.endedForRate.load(ordering: .relaxed) }
@@ -54,8 +52,8 @@ package final class EpollServer: Sendable {
     package var usage: ConnectionUsage {
         var usage = ConnectionUsage()
         usage.count = connectionCount
-        usage.limit = maxConnections
-        usage.reserved = reservedConnections
+        usage.limit = configuration.connectionLimit
+        usage.reserved = configuration.reservedLimit
         usage.bytes = gauges.heldBytes.load(ordering: .relaxed)
         usage.limitBytes = configuration.memoryBudgetBytes
         usage.endedForMemory = gauges.endedForMemory.load(ordering: .relaxed)
@@ -82,9 +80,7 @@ package final class EpollServer: Sendable {
     private func run(_ loops: [LoopMailbox], _ listeners: [Listener]) {
         let acceptor = Acceptor(
             listeners: listeners,
-            loops: loops,
-            maxConnections: maxConnections,
-            reservedConnections: reservedConnections
+            loops: loops
         )
         state.withLock { state in
             guard case .ready = state else { preconditionFailure("a server is started once") }

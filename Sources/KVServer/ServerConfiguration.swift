@@ -28,7 +28,7 @@ package struct ServerConfiguration: Sendable {
 
     /// How long a new client may take to send the preface, and its token.
     package var prefaceTimeoutMilliseconds: UInt64 = 10_000
-    /// How long one of the reserved connections is left to a client that does not show that it may have it.
+    /// How long a client that does not show that it may stay keeps its connection while others are turned away.
     package var trialMilliseconds: UInt64 = 1_000
     /// How long a frame may rest incomplete without enough bytes arriving.
     package var frameTimeoutMilliseconds: UInt64 = 30_000
@@ -46,6 +46,9 @@ package struct ServerConfiguration: Sendable {
     /// more are read: a client whose writes wait for a replica can go on reading, within reason.
     static let freeOwedBytes = 256 << 10
     static let owedLimitBytes = 16 << 20
+
+    var connectionLimit: Int { maxConnections ?? OpenFileLimit.maxConnections }
+    var reservedLimit: Int { reservedConnections ?? min(64, connectionLimit / 4) }
 
     package init(host: String, port: UInt16, threadCount: Int = 1, limits: Limits = Limits()) {
         self.init(listeners: [ListenerConfiguration(host: host, port: port)], threadCount: threadCount, limits: limits)

@@ -4,8 +4,8 @@ internal import Logging
 internal import Synchronization
 
 /// New connections. Where clients have taken all but the reserved ones, others are taken on trial: those stay that
-/// prove to be other nodes by their first request, or ask for the status as operators do. A client in excess loses its
-/// place to the next that comes, so that there always is one.
+/// prove to be other nodes by their first request, or ask for the status as operators do. A client stays too if only
+/// strangers hold the places. A client in excess loses its place to the next that comes, so that there always is one.
 extension ServerLoop {
     /// Takes the connections that wait.
     mutating func accept(isSecure: Bool) {
@@ -26,12 +26,12 @@ extension ServerLoop {
     }
 
     private mutating func admit(_ socket: Int32, isSecure: Bool) {
-        let (count, limit) = (gauges.connectionCount.load(ordering: .relaxed), acceptor!.maxConnections)
-        if count < limit - acceptor!.reservedConnections {
+        let (count, limit) = (gauges.connectionCount.load(ordering: .relaxed), maxConnections)
+        if count < unreservedConnections {
             return welcome(socket, isSecure: isSecure, to: acceptor!.pickLoop())
         }
         if acceptor!.isWorthWarning(at: clock.monotonic) {
-            let limits = "limit \(limit), of which \(acceptor!.reservedConnections) are reserved"
+            let limits = "limit \(limit), of which \(limit - unreservedConnections) are reserved"
             logger.warning("clients are turned away: \(count) connections (\(limits)); raise --max-connections")
         }
         if count >= limit {
@@ -49,6 +49,7 @@ extension ServerLoop {
         trial: Connection.Trial = .none
     ) {
         gauges.connectionCount.add(1, ordering: .relaxed)
+        gauges.strangerCount.add(1, ordering: .relaxed)
         let patience =
             trial == .none ? configuration.prefaceTimeoutMilliseconds : configuration.trialMilliseconds
         let connection = Connection.make(
@@ -59,7 +60,7 @@ extension ServerLoop {
             deadline: clock.monotonic + patience
         )
         connection.pointee.trial = trial
-        connection.pointee.proofDeadline = clock.monotonic + configuration.prefaceTimeoutMilliseconds
+        connection.pointee.acceptedAt = clock.monotonic
         if isSecure { connection.pointee.tls = acceptor!.secureListener?.makeTLS() }
         loop.handOver(connection)
     }
@@ -69,7 +70,7 @@ extension ServerLoop {
         switch connection.pointee.trial {
         // What it asks for is not known yet, or it was told to go.
         case _ where connection.pointee.awaitsTurn || connection.pointee.phase != .open: break
-        case .none, .served, .guest: break
+        case .none, .proved, .served, .guest: break
         case .begun: connection.pointee.trial = .greeted
         case .greeted: connection.pointee.trial = .served
         }
@@ -77,15 +78,25 @@ extension ServerLoop {
 
     /// Ends the trials of those that have asked for something.
     mutating func judgeTrials(_ handler: some RequestHandler) {
-        for connection in trials where connection.pointee.trial == .served {
-            if handler.isMember(connection: connection.pointee.protocolState.number) {
+        for connection in trials where connection.pointee.trial == .served || connection.pointee.trial == .proved {
+            if hasPlace(for: connection) || handler.isMember(connection: connection.pointee.protocolState.number) {
                 endTrial(connection)
+            } else if connection.pointee.trial == .proved {
+                connection.pointee.trial = .greeted
             } else {
                 gauges.turnedAway.add(1, ordering: .relaxed)
                 connection.pointee.trial = .greeted
                 end(connection, excess)
             }
         }
+    }
+
+    /// Strangers hold the place that a client would have. They may yet show a token, so half of the reserve stays free.
+    private func hasPlace(for connection: Connection.Pointer) -> Bool {
+        let count = gauges.connectionCount.load(ordering: .relaxed)
+        let known = count - gauges.strangerCount.load(ordering: .relaxed)
+        return !connection.pointee.isStranger && known <= unreservedConnections
+            && count - trials.count < (unreservedConnections + maxConnections) / 2
     }
 
     /// It may stay.
@@ -99,7 +110,7 @@ extension ServerLoop {
         let count = gauges.connectionCount.load(ordering: .relaxed)
         return RPCError(
             .resourceExhausted,
-            "too many connections: \(count) (limit \(acceptor?.maxConnections ?? count))",
+            "too many connections: \(count) (limit \(maxConnections))",
             reason: .overloaded,
             serverTimeMilliseconds: clock.now
         )

@@ -20,6 +20,8 @@ extension ServerLoop {
             settle(connection)
         } else if connection.pointee.phase == .lingering {
             if receive(connection, into: readBuffer, handler: handler) != nil { return }
+        } else if connection.pointee.isStranger && staysStranger(connection, handler) {
+            readStranger(connection, handler: handler)
         } else if readsDirectly(connection) {
             readLargeFrame(connection, handler: handler)
         } else {
@@ -37,6 +39,7 @@ extension ServerLoop {
 
     /// Reads into the connection's own memory, which grows as bytes arrive: a header alone gets none.
     private mutating func readLargeFrame(_ connection: Connection.Pointer, handler: some RequestHandler) {
+        connection.pointee.isOfNode = handler.isMember(connection: connection.pointee.protocolState.number)
         let needed = connection.pointee.bytesNeeded
         let held = connection.pointee.input.count
         let slack = connection.pointee.tls == nil ? 0 : TLSLayer.slackBytes
@@ -57,7 +60,10 @@ extension ServerLoop {
 
     /// Handles what the connection's own memory holds.
     mutating func handleWaiting(_ connection: Connection.Pointer, handler: some RequestHandler) {
-        let progress = answer(connection.pointee.input.bytes, of: connection, handler: handler)
+        let isStranger = connection.pointee.isStranger
+        let limit = isStranger ? Self.strangerRequests : configuration.maxRequestsPerTurn
+        let progress = answer(connection.pointee.input.bytes, of: connection, requestLimit: limit, handler: handler)
+        if isStranger { _ = staysStranger(connection, handler) }
         connection.pointee.input.consume(progress.consumed)
         if progress.consumed > 0 { beginFrame(connection) }
         finish(connection, progress)
@@ -91,6 +97,7 @@ extension ServerLoop {
     mutating func answer(
         _ bytes: UnsafeRawBufferPointer,
         of connection: Connection.Pointer,
+        requestLimit: Int,
         handler: some RequestHandler
     ) -> ServerConnection.Progress {
         // After the bytes were read: who asks when a deadline has passed is answered by a time behind it.
@@ -101,7 +108,7 @@ extension ServerLoop {
             bytes,
             handler: handler,
             now: now,
-            requestLimit: configuration.maxRequestsPerTurn,
+            requestLimit: requestLimit,
             outputLimit: configuration.outputLimitBytes,
             output: output
         )

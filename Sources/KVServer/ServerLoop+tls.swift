@@ -15,11 +15,12 @@ extension ServerLoop {
     ) -> Int {
         let tls = connection.pointee.tls!
         let isNew = !tls.session.isEstablished
-        if isNew && !workspace.takeStep(at: clock.monotonic) { return Self.nothing }
-        let capacity = min(workspace.input.count, room.count - tls.session.heldBytes)
-        let count = linux_receive(connection.pointee.socket, workspace.input.baseAddress, capacity)
+        let (socket, number) = (connection.pointee.socket, connection.pointee.protocolState.number)
+        if isNew && !workspace.mayStep(number) { return Self.nothing }
+        let buffer = tls.readBuffer(in: workspace, for: room.count)
+        let count = linux_receive(socket, buffer.baseAddress, buffer.count)
         guard count > 0 else { return count }
-        let arrived = UnsafeRawBufferPointer(rebasing: workspace.input[..<count])
+        let arrived = UnsafeRawBufferPointer(rebasing: buffer[..<count])
         switch tls.greeting(arrived) {
         case .secure: break
         case .plain(isAccepted: false): return refusePlain(connection)
@@ -30,16 +31,21 @@ extension ServerLoop {
         }
         defer { workspace.output.clear() }
         do throws(TLSError) {
-            let decrypted = try tls.session.decrypt(arrived, into: room, answer: workspace.output)
+            let decrypted = try tls.decrypt(arrived, isFull: count == buffer.count, into: room, workspace) {
+                linux_receive(socket, $0.baseAddress, $0.count)
+            }
+            if isNew {
+                for other in workspace.didStep(number, of: tls.session) { connectionsByNumber[other].map { close($0) } }
+            }
             if isNew && tls.session.isEstablished {
                 let names = tls.session.peerNames
-                let number = connection.pointee.protocolState.number
                 if !names.isEmpty { handler.identified(connection: number, names: names) }
             }
             guard sendAnswer(connection) else { return -1 }
             if decrypted > 0 { return decrypted }
             return tls.session.isClosed ? 0 : Self.nothing
         } catch {
+            if isNew { workspace.endStep(of: number) }
             warn(of: error, connection)
             end(connection, saying: workspace.output.bytes)
             return Self.nothing

@@ -28,7 +28,7 @@ struct ServerLoop: ~Copyable {
         alignment: 64
     )
     /// Of connections with TLS.
-    let workspace = TLSWorkspace()
+    let workspace: TLSWorkspace
     var connections: [Connection.Pointer] = []
     /// The same by their numbers.
     var connectionsByNumber: [UInt64: Connection.Pointer] = [:]
@@ -49,6 +49,9 @@ struct ServerLoop: ~Copyable {
     var queue: LoadShedder
     /// How many connections wait for their clients to read, or for their turn.
     var waitingCount = 0
+    /// Of the server, and those of them that are not kept for other nodes and operators.
+    let maxConnections: Int
+    let unreservedConnections: Int
     /// Only in the loop that accepts.
     var acceptor: Acceptor?
     /// Who has one of the reserved connections and must show that it may, the oldest first. They stay in the loop that
@@ -73,7 +76,10 @@ struct ServerLoop: ~Copyable {
         acceptor: Acceptor?
     ) {
         self.configuration = configuration
+        maxConnections = configuration.connectionLimit
+        unreservedConnections = maxConnections - configuration.reservedLimit
         clock = LoopClock()
+        workspace = TLSWorkspace(budgetBytes: configuration.memoryBudgetBytes, loopCount: configuration.threadCount)
         queue = LoadShedder(maxWaitMilliseconds: configuration.maxWaitMilliseconds)
         self.logger = logger
         self.gauges = gauges
@@ -121,6 +127,8 @@ struct ServerLoop: ~Copyable {
                     let connection = Connection.Pointer(bitPattern: UInt(event.data.u64))!
                     handle(connection, events: event.events, handler: handler)
                 } else {
+                    // Accepting may close a connection, and none must be freed while its request is in the batch.
+                    answerCrossConnectionBatch(handler: handler)
                     handle(token: event.data.u64)
                 }
             }
@@ -167,6 +175,7 @@ struct ServerLoop: ~Copyable {
             connections.append(connection)
             connectionsByNumber[connection.pointee.protocolState.number] = connection
             expect(connection, by: connection.pointee.deadline)
+            planDeadlineCheck(at: connection.pointee.acceptedAt + configuration.trialMilliseconds)
             if connection.pointee.trial != .none { trials.append(connection) }
         }
         // Only after this pass's events: it may end a connection that has one.
@@ -201,13 +210,9 @@ struct ServerLoop: ~Copyable {
         acceptor?.resumeIfDue(at: clock.monotonic, on: mailbox.epoll)
         nextDeadlineCheck = acceptor?.resumesAt ?? .max
         for connection in connections.reversed() {
-            if connection.pointee.proofDeadline > clock.monotonic {
-                planDeadlineCheck(at: connection.pointee.proofDeadline)
-            } else if connection.pointee.proofDeadline > 0 {
-                connection.pointee.proofDeadline = 0
-                if handler.isStranger(connection: connection.pointee.protocolState.number) {
-                    connection.pointee.deadline = clock.monotonic
-                }
+            if connection.pointee.isStranger, staysStranger(connection, handler), hasOverstayed(connection) {
+                close(connection)
+                continue
             }
             let deadline = connection.pointee.deadline
             if deadline == 0 { continue }
@@ -227,18 +232,18 @@ struct ServerLoop: ~Copyable {
         if deadline != 0 { planDeadlineCheck(at: deadline) }
     }
 
-    private mutating func planDeadlineCheck(at deadline: UInt64) {
+    mutating func planDeadlineCheck(at deadline: UInt64) {
         if deadline >= nextDeadlineCheck { return }
         nextDeadlineCheck = max(deadline, clock.monotonic + Self.deadlineCheckMilliseconds)
     }
 
     /// Ends a connection at once and frees it.
     mutating func close(_ connection: Connection.Pointer) {
-        connection.pointee.input.clear()
-        connection.pointee.output.clear()
-        connection.pointee.partialAnswer = nil
-        connection.pointee.owedBytes = 0
-        _ = chargeMemory(of: connection)
+        gauges.heldBytes.subtract(connection.pointee.chargedBytes, ordering: .relaxed)
+        if connection.pointee.isStranger {
+            gauges.strangerCount.subtract(1, ordering: .relaxed)
+            workspace.endHandshake(of: connection.pointee.protocolState.number)
+        }
         if connection.pointee.interest != Epoll.readable { waitingCount -= 1 }
         turns.remove(connection)
         if connection.pointee.trial != .none { trials.removeAll { $0 == connection } }

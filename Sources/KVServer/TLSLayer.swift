@@ -6,6 +6,11 @@ internal import KVWire
 package final class TLSLayer {
     /// Room that a read needs beyond what is asked for: records arrive whole.
     static let slackBytes = 2 * TLSSession.recordBytes
+    /// How far a read goes beyond the end of the current record. What follows may be many tiny records.
+    private static let aheadBytes = 4096
+    static let maxReadBytes = TLSSession.recordBytes + aheadBytes
+    /// After so many records a turn reads no more.
+    private static let maxRecords = 128
     /// How much is encrypted before the socket has taken it: a client that does not read holds no more.
     private static let chunkBytes = 256 << 10
 
@@ -36,6 +41,37 @@ package final class TLSLayer {
     package func greeting(_ arrived: UnsafeRawBufferPointer) -> Greeting {
         if session.isEstablished || session.heldBytes > 0 || arrived.first != plainStart { return .secure }
         return .plain(isAccepted: acceptsPlain)
+    }
+
+    /// Where the next ciphertext is read, if `roomBytes` are free for what it holds. Empty = the room is too small.
+    package func readBuffer(in workspace: TLSWorkspace, for roomBytes: Int) -> UnsafeMutableRawBufferPointer {
+        let count = min(session.missingBytes + Self.aheadBytes, roomBytes - session.heldBytes, workspace.input.count)
+        return UnsafeMutableRawBufferPointer(rebasing: workspace.input[..<max(0, count)])
+    }
+
+    /// Decrypts what has arrived in `readBuffer`. Reads on while the socket has more, until a turn's work is done.
+    /// What TLS itself has to say is in the workspace's output afterwards.
+    /// - Parameter isFull: the read has filled its buffer.
+    /// - Parameter receive: as `recv` of the system. A failure shows again in the next turn.
+    /// - Returns: how many bytes are in `room` now.
+    package func decrypt(
+        _ arrived: UnsafeRawBufferPointer,
+        isFull: Bool,
+        into room: UnsafeMutableRawBufferPointer,
+        _ workspace: TLSWorkspace,
+        _ receive: (UnsafeMutableRawBufferPointer) -> Int
+    ) throws(TLSError) -> Int {
+        var count = try session.decrypt(arrived, into: room, answer: workspace.output)
+        var (hasMore, work) = (isFull, session.work)
+        while hasMore && work < Self.maxRecords && session.isEstablished && !session.isClosed {
+            let buffer = readBuffer(in: workspace, for: room.count - count)
+            let received = buffer.count < Self.aheadBytes ? 0 : receive(buffer)
+            guard received > 0 else { break }
+            let more = UnsafeRawBufferPointer(rebasing: buffer[..<received])
+            count += try session.decrypt(more, into: .init(rebasing: room[count...]), answer: workspace.output)
+            (hasMore, work) = (received == buffer.count, work + session.work)
+        }
+        return count
     }
 
     /// The memory of what waits here, in bytes.
@@ -81,39 +117,5 @@ package final class TLSLayer {
             errno = failure
             return done > 0 || sent >= 0 ? done : sent
         }
-    }
-}
-
-/// What all encrypted connections of a loop share.
-package final class TLSWorkspace {
-    /// The most steps of handshakes in a millisecond: each takes about a third of one.
-    private static let maxSteps = 2
-    private static let warningMilliseconds: UInt64 = 60_000
-
-    /// Where ciphertext is read.
-    package let input = UnsafeMutableRawBufferPointer.allocate(byteCount: ServerLoop.bufferBytes, alignment: 64)
-    /// Where it is written.
-    package let output = CipherBuffer()
-    private var millisecond: UInt64 = 0
-    private var stepCount = 0
-    /// When each failure may be told again.
-    private var warnings: [TLSError: UInt64] = [:]
-
-    package init() {}
-
-    deinit { input.deallocate() }
-
-    /// Whether there is time for a step of a handshake; if not, there is in the next millisecond.
-    package func takeStep(at now: UInt64) -> Bool {
-        if now != millisecond { (millisecond, stepCount) = (now, 0) }
-        stepCount += 1
-        return stepCount <= Self.maxSteps
-    }
-
-    /// Once a minute for each kind of failure.
-    package func isWorthWarning(_ error: TLSError, at now: UInt64) -> Bool {
-        if let next = warnings[error], now < next { return false }
-        warnings[error] = now + Self.warningMilliseconds
-        return true
     }
 }

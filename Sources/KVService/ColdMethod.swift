@@ -10,8 +10,10 @@ struct ColdMethod: Sendable {
 
     /// What a request may hold, so that decoding one does not take long.
     enum Size {
-        /// A key, and a few numbers and names.
+        /// A few numbers and names.
         case small
+        /// A key too, or something of each shard.
+        case medium
         /// Records: as much as a frame.
         case records
     }
@@ -30,12 +32,20 @@ struct ColdMethod: Sendable {
         now: UInt64,
         _ output: OutputBuffer
     ) throws(RPCError) -> (any LongAnswer)? {
-        let maxBytes = 64 << 10 + handler.node.limits.maxKeyBytes
-        if size == .small && request.payload.count > maxBytes {
-            let message = "request too large: \(request.payload.count) bytes (limit \(maxBytes) for this method)"
-            throw RPCError(.resourceExhausted, message, reason: .tooLarge)
-        }
+        try Self.check(request, size, handler.node.limits)
         return try body(handler, request, now, output)
+    }
+
+    static func check(_ request: RequestFrame, _ size: Size, _ limits: Limits) throws(RPCError) {
+        let maxBytes =
+            switch size {
+            case .small: 2048
+            case .medium: 64 << 10 + limits.maxKeyBytes
+            case .records: Int.max
+            }
+        guard request.payload.count > maxBytes else { return }
+        let message = "request too large: \(request.payload.count) bytes (limit \(maxBytes) for this method)"
+        throw RPCError(.resourceExhausted, message, reason: .tooLarge)
     }
 
     /// The handlers by their methods' full names. A method new in kv.proto needs a line here and nothing in the
@@ -54,7 +64,7 @@ struct ColdMethod: Sendable {
         "kv.Kv.GetView": unary { (handler, request: GetViewRequest, now) throws(RPCError) in
             try handler.node.view(request)
         },
-        "kv.Kv.Recover": unary { (handler, request: RecoverRequest, now) in handler.node.recover(request) },
+        "kv.Kv.Recover": unary(.medium) { (handler, request: RecoverRequest, now) in handler.node.recover(request) },
         // Where callers need no token, every one is right.
         "kv.Kv.Authenticate": unary { (handler, request: AuthenticateRequest, now) in AuthenticateResponse() },
         "kv.Peer.Introduce": ColdMethod { (handler, frame, now, output) throws(RPCError) in
@@ -63,19 +73,19 @@ struct ColdMethod: Sendable {
             handler.writer.response(frame.requestID, response, to: output)
             return nil
         },
-        "kv.Peer.Heartbeat": unary { (handler, request: HeartbeatRequest, now) in handler.heartbeat(request) },
+        "kv.Peer.Heartbeat": unary(.medium) { (handler, request: HeartbeatRequest, now) in handler.heartbeat(request) },
         "kv.Peer.Store": ColdMethod(.records) { (handler, frame, now, output) throws(RPCError) in
             handler.store(try StoreRequest(decoding: frame.payload), frame, now: now, output)
             return nil
         },
-        "kv.Peer.Resolve": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+        "kv.Peer.Resolve": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
             handler.resolve(try ResolveRequest(decoding: frame.payload), handler.address(of: frame))
             return nil
         },
-        "kv.Peer.Gather": unary { (handler, request: GatherRequest, now) throws(RPCError) in
+        "kv.Peer.Gather": unary(.medium) { (handler, request: GatherRequest, now) throws(RPCError) in
             try handler.gather(request, now: now)
         },
-        "kv.Peer.Copy": unary { (handler, request: CopyRequest, now) throws(RPCError) in
+        "kv.Peer.Copy": unary(.medium) { (handler, request: CopyRequest, now) throws(RPCError) in
             try handler.copy(request, now: now)
         },
     ]

@@ -19,7 +19,7 @@ extension NodeHandler {
         guard request.cluster == node.cluster.name else {
             throw RPCError(
                 .permissionDenied,
-                "\(node.name) belongs to cluster \(node.cluster.name), not to \(request.cluster): the address is wrong",
+                "\(node.name) belongs to another cluster, \(node.cluster.name): the address is wrong",
                 reason: .stranger
             )
         }

@@ -28,6 +28,8 @@ package struct ServerConnection: ~Copyable {
 
     /// The most requests in a batch: enough to hide the memory's latency, few enough to stay in the nearest cache.
     package static let batchLimit = 32
+    /// The largest request of a client that has not shown the token that the server wants.
+    private static let strangerPayloadBytes = 2048
     /// A payload longer than this is not worth skipping: the connection ends.
     private static let longestSkip = 1 << 30
 
@@ -41,10 +43,13 @@ package struct ServerConnection: ~Copyable {
     /// Among all connections of the server.
     package let number: UInt64
     private var phase = Phase.preface
-    private let maxPayloadBytes: Int
+    private let limitBytes: Int
+    /// It rises to `limitBytes` with the first larger request of a client that is no stranger.
+    private var maxPayloadBytes: Int
 
     package init(limits: Limits, number: UInt64 = 0) {
-        maxPayloadBytes = limits.maxPayloadBytes
+        limitBytes = limits.maxPayloadBytes
+        maxPayloadBytes = min(limitBytes, Self.strangerPayloadBytes)
         self.number = number
     }
 
@@ -200,9 +205,12 @@ package struct ServerConnection: ~Copyable {
                 switch FrameParser.next(rest, maxPayloadBytes: maxPayloadBytes) {
                 case .frame(let header, let payload) where header.type == FrameType.request.rawValue:
                     let request = RequestFrame(header, payload: payload, connection: number)
-                    guard request.method.isShort else {
+                    if !request.method.isShort {
                         if count > 0 { break scan }
-                        return Progress(consumed: parsed, bytesNeeded: 0, closes: false, awaitsTurn: true)
+                        // A stranger's is refused, which needs no turn.
+                        guard handler.isStranger(connection: number) else {
+                            return Progress(consumed: parsed, bytesNeeded: 0, closes: false, awaitsTurn: true)
+                        }
                     }
                     if request.waitsNoLonger(than: refusedTimeout) {
                         if count > 0 { break scan }
@@ -232,6 +240,7 @@ package struct ServerConnection: ~Copyable {
                 }
                 // Whatever is no request is answered after the requests before it.
                 if count > 0 { break scan }
+                if mayGrow(for: other, handler) { continue scan }
                 progress.consumed = parsed + FrameHeader.byteCount
                 progress.closes = !handleHeader(other, now: now, output: output)
                 return progress
@@ -261,6 +270,16 @@ package struct ServerConnection: ~Copyable {
         }
     }
 
+    /// Raises the limit, if that lets this request in and the client is no stranger.
+    @inline(never)
+    private mutating func mayGrow(for header: FrameHeader, _ handler: some RequestHandler) -> Bool {
+        guard header.type == FrameType.request.rawValue, header.payloadLength <= limitBytes,
+            !handler.isStranger(connection: number)
+        else { return false }
+        maxPayloadBytes = limitBytes
+        return true
+    }
+
     /// Takes a request out of a batch, if it is there.
     /// - Returns: how many are left.
     private static func leaveOut(
@@ -282,12 +301,12 @@ package struct ServerConnection: ~Copyable {
         phase = .skipping(bytesLeft: Int(header.payloadLength))
         switch FrameType(rawValue: header.type) {
         case .request:
-            let error = RPCError(
-                .resourceExhausted,
-                "request too large: \(header.payloadLength) bytes (limit \(maxPayloadBytes))",
-                reason: .tooLarge,
-                serverTimeMilliseconds: now
-            )
+            let (name, size) = (Method(rawValue: header.code).name, "\(header.payloadLength) bytes")
+            var error =
+                header.payloadLength > limitBytes
+                ? RPCError(.resourceExhausted, "request too large: \(size) (limit \(limitBytes))", reason: .tooLarge)
+                : RPCError(.unauthenticated, "\(name) of \(size) needs a token, and the client has sent no valid one")
+            error.serverTimeMilliseconds = now
             ResponseWriter().error(header.requestID, error, to: output)
         case .ping where header.flags & FrameFlags.acknowledgement == 0:
             let bytes = output.reserve(FrameHeader.byteCount)

@@ -1,5 +1,7 @@
+import Glibc
 import KVSharding
 import KVWire
+import Synchronization
 import Testing
 
 @testable import KVGRPC
@@ -169,7 +171,51 @@ struct HostileTests {
         client.send(Frame(type: FrameType.ping, payload: Array(repeating: 1, count: 8)).bytes)
         while let frame = client.receive(), frame.type != FrameType.ping {}
         #expect(!client.isAtEnd)
+        for _ in 0..<2000 where server.heldBytes > 1 << 20 { usleep(5000) }
+        #expect(server.heldBytes <= 1 << 20)
         withExtendedLifetime(strangers) {}
+    }
+
+    @Test func aRoutedCallHasAtMostTwentySeconds() throws {
+        let server = try GRPCTestServer()
+        let client = try HTTP2Probe(server.address)
+        #expect(client.answer(to: client.send("/kv.Kv/Delete", [], [("grpc-timeout", "1H")])).value == "20000 ms")
+    }
+
+    @Test func aCallThatTricklesIsGivenUp() throws {
+        let server = try GRPCTestServer { ($0.patienceMilliseconds, $0.leastBytesPerSecond) = (100, 1 << 20) }
+        let client = try HTTP2Probe(server.address)
+        let call = client.call("/kv.Kv/Get", GetRequest(key: .init(repeating: 1, count: 150)).encoded())
+        client.send(Array(call.bytes.dropLast(150)))
+        for byte in call.bytes.suffix(150) {
+            client.send([byte])
+            usleep(5000)
+        }
+        #expect(client.answer(to: call.stream).headers["reset"] != nil)
+    }
+
+    @Test func fewPagesAreAskedOfANodeAtOnce() async {
+        let (gate, counts) = (PageGate(), Counts())
+        await withTaskGroup(of: Void?.self) { group in
+            for _ in 0..<20 {
+                group.addTask {
+                    await gate.inTurn(at: "n1") {
+                        counts.most.max(counts.running.add(1, ordering: .relaxed).newValue, ordering: .relaxed)
+                        try? await Task.sleep(for: .milliseconds(2))
+                        await gate.inTurn(at: "n2") { _ = counts.ended.add(1, ordering: .relaxed) }
+                        counts.running.subtract(1, ordering: .relaxed)
+                    }
+                }
+            }
+        }
+        let (most, ended) = (counts.most.load(ordering: .relaxed), counts.ended.load(ordering: .relaxed))
+        #expect(most <= 2 && ended == 20)
+    }
+
+    private final class Counts: Sendable {
+        let running = Atomic(0)
+        let most = Atomic(0)
+        let ended = Atomic(0)
     }
 
     @Test func whoStandsStillIsGivenUp() throws {

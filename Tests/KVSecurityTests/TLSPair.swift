@@ -1,3 +1,4 @@
+import COpenSSL
 @testable import KVSecurity
 import TestCertificates
 
@@ -45,6 +46,18 @@ final class TLSPair {
         buffer.copyBytes(from: bytes)
         try client.encrypt(UnsafeRawBufferPointer(buffer), to: toServer)
         return try deliverToServer(step: step)
+    }
+
+    /// What the server reads of so many bytes at once, before each of which the client changes its key.
+    func sendWithKeyUpdates(count: Int) throws(TLSError) -> [UInt8] {
+        let byte = UnsafeMutableRawBufferPointer.allocate(byteCount: 1, alignment: 1)
+        defer { byte.deallocate() }
+        byte[0] = 7
+        for _ in 0..<count {
+            SSL_key_update(client.session, SSL_KEY_UPDATE_REQUESTED)
+            try client.encrypt(UnsafeRawBufferPointer(byte), to: toServer)
+        }
+        return try deliverToServer(step: .max)
     }
 
     private func deliverToServer(step: Int) throws(TLSError) -> [UInt8] {

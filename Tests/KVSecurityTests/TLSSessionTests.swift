@@ -1,3 +1,4 @@
+import COpenSSL
 import Foundation
 @testable import KVSecurity
 import TestCertificates
@@ -34,6 +35,52 @@ struct TLSSessionTests {
         return try TLSContext(files, role: .client)
     }
 
+    /// Both sides are set to the one group, so that the system's configuration does not decide.
+    @Test(arguments: ["P-256", "ffdhe8192"]) func costlyKeyExchangesAreRefused(group: String) throws {
+        let (client, server) = (try client(), try server())
+        for context in [client, server] {
+            try #require(
+                group.withCString { SSL_CTX_ctrl(context.pointer, SSL_CTRL_SET_GROUPS_LIST, 0, .init(mutating: $0)) }
+                    == 1
+            )
+        }
+        // This client would agree to anything.
+        SSL_CTX_set_security_callback(client.pointer) { _, _, _, _, _, _, _ in 1 }
+        let pair = TLSPair(client: client, server: server)
+        #expect((pair.shakeHands().server == nil) == (group == "P-256"))
+    }
+
+    @Test func keysMayChangeButNotAllTheTime() throws {
+        let pair = try TLSPair(client: client(), server: server())
+        #expect(pair.shakeHands() == TLSPair.Outcome())
+        for _ in 0..<20 { #expect(try pair.sendWithKeyUpdates(count: 3) == [7, 7, 7]) }
+        #expect(throws: TLSError("it sends too many records without data")) { try pair.sendWithKeyUpdates(count: 100) }
+    }
+
+    /// Callers size their reads by `heldBytes`.
+    @Test func aHandshakeInTinyRecordsHoldsOneRecordAtMost() throws {
+        var session = TLSSession(try server())
+        let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 16, alignment: 1)
+        defer { room.deallocate() }
+        let records = Array(repeatElement([0x16, 3, 1, 0, 1, 65] as [UInt8], count: 1000).joined())
+        for bytes in [[0x16, 3, 1, 0, 4, 1, 2, 0, 0]] + repeatElement(records, count: 8) {
+            #expect(try bytes.withUnsafeBytes { try session.decrypt($0, into: room, answer: CipherBuffer()) } == 0)
+            let held = session.heldBytes
+            #expect(held <= TLSSession.recordBytes)
+        }
+    }
+
+    @Test func aNodeNeedsACertificateForBothRoles() throws {
+        let certificates = try TestCertificates(["n1@127.0.0.1"])
+        let (certificate, key) = (certificates.certificate("n1"), certificates.key("n1"))
+        let files = TLSFiles(certificate: certificate, key: key, authorities: certificates.authority)
+        #expect(try TLSCredentials(files, role: .client, node: "n1").refusal == nil)
+        try certificates.makeForServersOnly("n1")
+        #expect(
+            try TLSCredentials(files, role: .client, node: "n1").refusal?.description.contains("clientAuth") == true
+        )
+    }
+
     @Test(arguments: [1, 100, Int.max])
     func bytesArriveWhole(step: Int) throws {
         let pair = try TLSPair(client: client(), server: server())
@@ -62,7 +109,7 @@ struct TLSSessionTests {
 
     @Test func aCertificateOfAClientIsNoServers() throws {
         let outcome = try TLSPair(client: client(), server: server("web"), expectedName: "web").shakeHands()
-        #expect(outcome.client?.hasPrefix("its certificate is refused") == true)
+        #expect(outcome.client?.hasPrefix("its certificate is not for this role") == true)
         #expect(outcome.server?.hasPrefix("it refuses this side's certificate") == true)
     }
 

@@ -109,6 +109,17 @@ struct AccessTests {
         }
     }
 
+    /// Decoding text that is no UTF-8 is slow.
+    @Test func requestsThatEverybodyMaySendAreSmall() throws {
+        let guarded = try GuardedServer("web read certificate")
+        guarded.handler.identified(connection: 7, names: ["web"])
+        let payload = AuthenticateRequest(token: String(repeating: "x", count: 3000)).encoded()
+        for method in Self.forEverybody.union(Self.forKnownCallers) {
+            #expect(guarded.send([(method, payload)], connection: 7) == [.resourceExhausted], "\(method.name)")
+            #expect(guarded.send([(method, payload)], connection: 8) == [.unauthenticated], "\(method.name)")
+        }
+    }
+
     @Test func refusalsAreCountedAndKeptForTheLog() throws {
         let guarded = try GuardedServer("web read certificate")
         guarded.handler.identified(connection: 7, names: ["web"])

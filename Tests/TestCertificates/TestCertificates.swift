@@ -16,7 +16,19 @@ package final class TestCertificates: Sendable {
     /// Makes certificates in place of those that are there.
     package func make(_ names: [String], days: Int = 30) throws {
         let script = URL(fileURLWithPath: #filePath).appendingPathComponent("../../../scripts/make-certificates.sh")
-        let command = [script.standardizedFileURL.path, "--days", "\(days)", directory.path] + names
+        try run([script.standardizedFileURL.path, "--days", "\(days)", directory.path] + names)
+    }
+
+    /// Replaces a certificate by one that a client cannot use, as public authorities issue them.
+    package func makeForServersOnly(_ name: String) throws {
+        try run([
+            "/usr/bin/openssl", "req", "-x509", "-key", key(name), "-out", certificate(name), "-subj", "/CN=\(name)",
+            "-CA", authority, "-CAkey", key("ca"), "-addext", "subjectAltName=DNS:\(name)",
+            "-addext", "extendedKeyUsage=serverAuth", "-addext", "basicConstraints=CA:FALSE",
+        ])
+    }
+
+    private func run(_ command: [String]) throws {
         let child = try Child(command, log: URL(filePath: "/dev/null"))
         child.join()
         guard child.hasSucceeded else { throw CocoaError(.executableLoad) }

@@ -58,10 +58,13 @@ package final class TLSContext: Sendable {
             SSL_CTX_set_ciphersuites(context, Self.ciphersuites) == 1
         else { throw TLSError("this machine's OpenSSL has no strong ciphers: \(TLSError.takeReason().text)") }
         openssl_forbid_renegotiation(context)
+        openssl_forbid_finite_fields(context)
         // Connections live long, and there are few.
         openssl_keep_no_sessions(context)
         // An idle connection keeps no buffers.
         openssl_set_mode(context, Int(SSL_MODE_RELEASE_BUFFERS))
+        // A read returns after each record without data, so that these can be counted.
+        openssl_clear_mode(context, Int(SSL_MODE_AUTO_RETRY))
         // OpenSSL would ask for the key's password at the terminal.
         SSL_CTX_set_default_passwd_cb(context) { _, _, _, _ in 0 }
         try load(files)

@@ -83,21 +83,24 @@ package final class TLSCredentials: Sendable {
         }
     }
 
-    /// Tries a handshake with itself, as another server would. Without a CA, it trusts the certificate itself.
+    /// Tries a handshake with itself, in both roles. Without a CA, it trusts the certificate itself.
     private static func refusal(of files: TLSFiles, as node: String?) -> TLSError? {
         guard let node else { return nil }
         do throws(TLSError) {
-            let own = TLSFiles(certificate: files.certificate, key: files.key)
-            let trusting = try TLSContext(TLSFiles(authorities: files.authorities ?? files.certificate), role: .client)
+            var trusted = files
+            trusted.authorities = files.authorities ?? files.certificate
+            let trusting = try TLSContext(trusted, role: .client)
             if files.authorities == nil { trusting.trustLeaves() }
-            var server = TLSSession(try TLSContext(own, role: .server(needsCertificate: false)))
+            var server = TLSSession(try TLSContext(files, role: .server(needsCertificate: true)))
             var client = TLSSession(trusting, expectedName: node)
             let (request, answer) = (CipherBuffer(), CipherBuffer())
             let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 20, alignment: 8)
             defer { room.deallocate() }
             try client.start(answer: request)
             _ = try server.decrypt(request.bytes, into: room, answer: answer)
+            request.clear()
             _ = try client.decrypt(answer.bytes, into: room, answer: request)
+            _ = try server.decrypt(request.bytes, into: room, answer: answer)
             return nil
         } catch { return TLSError("others would refuse \(node): \(error)") }
     }

@@ -6,6 +6,8 @@ internal import COpenSSL
 struct TLSExchange {
     var input = UnsafeRawBufferPointer(start: nil, count: 0)
     var output: Unmanaged<CipherBuffer>?
+    /// What OpenSSL asked for when the input was used up.
+    var missingBytes = 0
 
     /// A BIO over the exchange, which has to outlive it; nil = out of memory.
     static func makeBIO(_ exchange: UnsafeMutablePointer<TLSExchange>) -> OpaquePointer? {
@@ -26,6 +28,7 @@ struct TLSExchange {
             let exchange = BIO_get_data(bio).assumingMemoryBound(to: TLSExchange.self)
             let available = min(Int(count), exchange.pointee.input.count)
             guard available > 0, let source = exchange.pointee.input.baseAddress, let target else {
+                exchange.pointee.missingBytes = Int(count)
                 BIO_set_flags(bio, BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY)
                 return -1
             }

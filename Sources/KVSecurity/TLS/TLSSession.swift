@@ -6,8 +6,10 @@ internal import COpenSSL
 package struct TLSSession: ~Copyable {
     /// The most ciphertext that is kept until its record is whole.
     package static let recordBytes = 16384 + 256 + 5
+    /// The most records without data, such as key updates, in what arrives at once. Each costs as much as many others.
+    private static let maxEmptyRecords = 16
 
-    private let session: OpaquePointer
+    let session: OpaquePointer
     private let exchange: UnsafeMutablePointer<TLSExchange>
     private let expectedName: String?
     /// Both sides have proved what they had to.
@@ -16,6 +18,19 @@ package struct TLSSession: ~Copyable {
     package private(set) var isClosed = false
     /// At most so many bytes were received and not given out.
     package private(set) var heldBytes = 0
+    /// What the last `decrypt` left missing of an incomplete record, in bytes.
+    package private(set) var missingBytes = 0
+    /// The work of the last `decrypt`, in records of data.
+    package private(set) var work = 0
+    private var receivedInHandshake = 0
+
+    /// The memory of a server's unfinished handshake, by estimate. OpenSSL takes it for a message as soon as its length
+    /// is announced, and a hello or a certificate chain may be long.
+    package var handshakeBytes: Int {
+        let state = SSL_get_state(session)
+        let mayBeLong = state == TLS_ST_SR_CLNT_HELLO || state == TLS_ST_SR_CERT || receivedInHandshake > 16 << 10
+        return mayBeLong ? 192 << 10 : 64 << 10
+    }
 
     /// - Parameters:
     ///   - expectedName: the DNS name or IP address that a server's certificate must be for.
@@ -65,13 +80,14 @@ package struct TLSSession: ~Copyable {
         into room: UnsafeMutableRawBufferPointer,
         answer: CipherBuffer
     ) throws(TLSError) -> Int {
-        assert(room.count >= heldBytes + arrived.count, "what was received may not fit")
-        heldBytes += arrived.count
+        precondition(room.count >= heldBytes + arrived.count, "what was received may not fit")
+        work = 0
+        if !isEstablished { receivedInHandshake += arrived.count }
         return try exchanging(arrived, answer) { session throws(TLSError) in
-            if !session.isEstablished, try !session.shakeHands() { return 0 }
-            let count = try session.read(into: room)
-            if count > 0 { session.heldBytes = min(session.heldBytes, arrived.count) }
-            session.heldBytes = min(session.heldBytes, Self.recordBytes)
+            let isOpen = if session.isEstablished { true } else { try session.shakeHands() }
+            let count = isOpen ? try session.read(into: room) : 0
+            session.heldBytes = min((count > 0 ? 0 : session.heldBytes) + arrived.count, Self.recordBytes)
+            session.missingBytes = session.exchange.pointee.missingBytes
             return count
         }
     }
@@ -108,15 +124,20 @@ package struct TLSSession: ~Copyable {
 
     /// Reads until nothing is left but a part of a record.
     private mutating func read(into room: UnsafeMutableRawBufferPointer) throws(TLSError) -> Int {
-        var count = 0
+        var (count, emptyRecords) = (0, 0)
         while !isClosed && (!exchange.pointee.input.isEmpty || SSL_pending(session) > 0) {
             let read = SSL_read(session, room.baseAddress! + count, Int32(clamping: room.count - count))
             if read > 0 {
                 count += Int(read)
+                work += 1
                 continue
             }
             switch SSL_get_error(session, read) {
-            case SSL_ERROR_WANT_READ: return count
+            case SSL_ERROR_WANT_READ where exchange.pointee.input.isEmpty: return count
+            case SSL_ERROR_WANT_READ:
+                emptyRecords += 1
+                work += 8
+                if emptyRecords > Self.maxEmptyRecords { throw TLSError("it sends too many records without data") }
             case SSL_ERROR_ZERO_RETURN: isClosed = true
             default: throw failure()
             }
@@ -145,6 +166,8 @@ package struct TLSSession: ~Copyable {
             (X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT, _), (X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, _),
             (X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE, _), (X509_V_ERR_CERT_SIGNATURE_FAILURE, _):
             return TLSError("its certificate is from an unknown CA")
+        case (X509_V_ERR_INVALID_PURPOSE, _):
+            return TLSError("its certificate is not for this role: a client needs clientAuth, a node serverAuth too")
         case (X509_V_OK, SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE): return TLSError("it shows no certificate")
         case (X509_V_OK, SSL_R_WRONG_VERSION_NUMBER), (X509_V_OK, SSL_R_HTTP_REQUEST):
             return .notTLS

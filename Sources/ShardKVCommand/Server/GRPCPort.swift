@@ -30,6 +30,9 @@ struct GRPCPort: Sendable {
         _ logger: Logger
     ) throws(RegistryError) {
         var clientConfiguration = ShardKVClient.Configuration(shardMap: .json(Array(map.json().utf8)))
+        var connections = connections
+        // Requests stay in this queue when their callers have left.
+        connections.maxQueuedBytes = max(server.maxConnectionBytes, 2 * node.limits.maxPayloadBytes)
         clientConfiguration.connections = connections
         do throws(ShardKVError) {
             client = try ShardKVClient(configuration: clientConfiguration, logger: logger)
@@ -41,6 +44,7 @@ struct GRPCPort: Sendable {
         configuration.threadCount = server.threadCount
         configuration.maxConnections = min(configuration.maxConnections, server.maxConnections)
         configuration.budgetBytes = server.maxConnectionBytes
+        configuration.leastBytesPerSecond = server.leastBytesPerSecond
         let rules = server.security.rules?.rules
         self.server = GRPCServer(configuration: configuration, router: ClusterRouter(client), logger: logger) {
             answers in

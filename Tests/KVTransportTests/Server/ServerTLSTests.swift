@@ -153,10 +153,17 @@ struct ServerTLSTests {
         #expect(try slow.receive()?.header.type == FrameType.hello.rawValue)
     }
 
-    @Test func handshakesLeaveTimeForOthers() {
-        let workspace = TLSWorkspace()
-        #expect((0..<4).map { _ in workspace.takeStep(at: 7) } == [true, true, false, false])
-        #expect(workspace.takeStep(at: 8))
+    @Test func handshakesLeaveTimeForOthers() throws {
+        let workspace = TLSWorkspace(budgetBytes: 0, loopCount: 1)
+        let session = TLSSession(try server().1.context)
+        #expect(workspace.mayStep(1))
+        _ = workspace.didStep(1, of: session)
+        // A step of 10 ms is followed by a pause of 5 ms, which ends earlier for a handshake that has begun.
+        let (start, millisecond) = (SteadyClock.nanoseconds + 1_000_000_000, 1_000_000 as UInt64)
+        #expect(workspace.mayStep(2, at: start))
+        workspace.endStep(of: 2, at: start + 10 * millisecond)
+        #expect([13, 14, 15].map { workspace.mayStep(1, at: start + $0 * millisecond) } == [false, true, true])
+        #expect([13, 14, 15].map { workspace.mayStep(3, at: start + $0 * millisecond) } == [false, false, true])
     }
 
     @Test func newConnectionsGetTheNewCertificate() async throws {

@@ -17,6 +17,7 @@ final class EchoHandler: RequestHandler {
     private(set) var lateCount = 0
     private(set) var lateBytes = 0
     private var members: Set<UInt64> = []
+    private var authenticated: Set<UInt64> = []
 
     final class Counters: Sendable {
         let requests = Atomic<Int>(0)
@@ -26,6 +27,11 @@ final class EchoHandler: RequestHandler {
         let loops = Atomic<Int>(0)
         /// Of answers that take several.
         let steps = Atomic<Int>(0)
+        /// A connection is a stranger until it sends Authenticate.
+        let wantsToken = Atomic(false)
+        /// While the first is set, a Get of `hold` stops its loop, and sets the second.
+        let isHeld = Atomic(false)
+        let isHolding = Atomic(false)
         /// What a Delete holds beside its request.
         let bytesOfDelete = Atomic<Int>(0)
         /// Deletes that are not answered yet.
@@ -81,6 +87,10 @@ final class EchoHandler: RequestHandler {
                 writer.mutation(request.requestID, to: output)
             } else if request.method == .get, let get = decoder.get(request.payload) {
                 let key = String(decoding: get.key, as: UTF8.self)
+                while key == "hold" && counters.isHeld.load(ordering: .relaxed) {
+                    counters.isHolding.store(true, ordering: .relaxed)
+                    usleep(1000)
+                }
                 if key.hasPrefix("big"), let count = Int(key.dropFirst(3)) {
                     let value = [UInt8](repeating: UInt8(truncatingIfNeeded: request.requestID), count: count)
                     value.withUnsafeBytes { writer.get(request.requestID, value: $0, to: output) }
@@ -99,6 +109,9 @@ final class EchoHandler: RequestHandler {
             } else if request.method == .introduce {
                 members.insert(request.connection)
                 writer.mutation(request.requestID, to: output)
+            } else if request.method == .authenticate {
+                authenticated.insert(request.connection)
+                writer.mutation(request.requestID, to: output)
             } else if decoder.isFull && answered > 0 {
                 break
             } else {
@@ -111,6 +124,10 @@ final class EchoHandler: RequestHandler {
     }
 
     func isMember(connection: UInt64) -> Bool { members.contains(connection) }
+
+    func isStranger(connection: UInt64) -> Bool {
+        counters.wantsToken.load(ordering: .relaxed) && !authenticated.contains(connection)
+    }
 
     func hello(connection: UInt64, now: UInt64) -> Hello {
         Hello(serverTimeMilliseconds: now, limits: Limits(), node: "n1", serverVersion: "1.0.0", mapEpoch: 7)
@@ -257,6 +274,16 @@ final class TestClient {
             if count == 0 { usleep(10_000) }
         }
         return sent
+    }
+
+    /// Sends what the socket takes now, if it is still open.
+    func offer(_ bytes: [UInt8]) { _ = try? trySend(bytes[...], waits: false) }
+
+    /// What has arrived; empty = nothing, or the connection has ended.
+    func take(waits: Bool) -> [UInt8] {
+        [UInt8](unsafeUninitializedCapacity: 4096) { buffer, count in
+            count = max(0, recv(socket, buffer.baseAddress, buffer.count, waits ? 0 : Int32(MSG_DONTWAIT)))
+        }
     }
 
     private func trySend(_ bytes: ArraySlice<UInt8>, waits: Bool) throws -> Int {

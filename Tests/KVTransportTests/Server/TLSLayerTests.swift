@@ -34,6 +34,31 @@ struct TLSLayerTests {
         }
     }
 
+    /// A turn takes a full socket of large records, and few of tiny ones.
+    @Test(arguments: [(1, 1..<400), (16_384, 196_608..<196_609)])
+    func aTurnEndsByItsRecords(recordBytes: Int, expected: Range<Int>) throws {
+        let certificates = try TestCertificates(["n1@127.0.0.1"])
+        let files = TLSFiles(certificate: certificates.certificate("n1"), key: certificates.key("n1"))
+        let layer = TLSLayer(try TLSContext(files, role: .server(needsCertificate: false)))
+        let peer = Peer(try TLSContext(TLSFiles(authorities: certificates.authority), role: .client))
+        try peer.shakeHands(with: layer)
+        let (socket, workspace) = (CipherBuffer(), TLSWorkspace(budgetBytes: 0, loopCount: 1))
+        let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 1)
+        defer { room.deallocate() }
+        room.initializeMemory(as: UInt8.self, repeating: 7)
+        while socket.count < 196_608 { try peer.session.encrypt(.init(rebasing: room[..<recordBytes]), to: socket) }
+        var rest = socket.bytes[...]
+        func receive(_ buffer: UnsafeMutableRawBufferPointer) -> Int {
+            let part = rest.prefix(buffer.count)
+            buffer.copyMemory(from: .init(rebasing: part))
+            rest = rest.dropFirst(part.count)
+            return part.count
+        }
+        let buffer = layer.readBuffer(in: workspace, for: room.count)
+        let arrived = UnsafeRawBufferPointer(rebasing: buffer[..<receive(buffer)])
+        #expect(expected.contains(try layer.decrypt(arrived, isFull: true, into: room, workspace, receive)))
+    }
+
     /// Whatever the socket takes at a time, each byte arrives once, and its sender is told so only then.
     @Test(arguments: 1...8 as ClosedRange<UInt64>)
     func everyByteArrivesOnceThroughANarrowSocket(seed: UInt64) throws {

@@ -1,0 +1,73 @@
+package import KVSecurity
+
+/// What all encrypted connections of a loop share: buffers, and the time and the memory for handshakes.
+package final class TLSWorkspace {
+    /// How much earlier than a new handshake one that has begun may go on, so that it ends soon.
+    private static let headStartNanoseconds: UInt64 = 1_000_000
+    /// A step that seems longer was interrupted.
+    private static let longestStepNanoseconds: UInt64 = 50_000_000
+    /// What unfinished handshakes may take at a port, however small its budget: enough for a thousand clients at once.
+    private static let leastHandshakeBytes = 64 << 20
+    private static let warningMilliseconds: UInt64 = 60_000
+
+    /// Where ciphertext is read.
+    package let input = UnsafeMutableRawBufferPointer.allocate(byteCount: TLSLayer.maxReadBytes, alignment: 64)
+    /// Where it is written.
+    package let output = CipherBuffer()
+    /// When the last step of a handshake began, and when the next one may, in nanoseconds of the steady clock.
+    private var stepBegan: UInt64 = 0
+    private var nextStep: UInt64 = 0
+    private let maxHandshakeBytes: Int
+    /// The memory of unfinished handshakes, by their connections, and its sum.
+    private var handshakes: [UInt64: Int] = [:]
+    private var handshakeBytes = 0
+    /// When each failure may be told again.
+    private var warnings: [TLSError: UInt64] = [:]
+
+    /// - Parameter budgetBytes: what the connections of all loops may hold. Handshakes may take a quarter as much.
+    package init(budgetBytes: Int, loopCount: Int) {
+        maxHandshakeBytes = max(Self.leastHandshakeBytes, budgetBytes / 4) / loopCount
+    }
+
+    deinit { input.deallocate() }
+
+    /// Whether there is time for a step of a handshake. Handshakes take two thirds of the loop's time at most. They are
+    /// timed, not counted, because some key exchanges take twenty times as long as others.
+    package func mayStep(_ connection: UInt64, at now: UInt64 = SteadyClock.nanoseconds) -> Bool {
+        stepBegan = now
+        return now + (handshakes[connection] == nil ? 0 : Self.headStartNanoseconds) >= nextStep
+    }
+
+    /// Books a step of a handshake.
+    /// - Returns: the connections that have to end, so that the handshakes fit: the oldest others.
+    package func didStep(_ connection: UInt64, of session: borrowing TLSSession) -> [UInt64] {
+        endStep(of: connection)
+        if session.isEstablished { return [] }
+        var ended: [UInt64] = []
+        while handshakeBytes + session.handshakeBytes > maxHandshakeBytes, let oldest = handshakes.keys.min() {
+            endHandshake(of: oldest)
+            ended.append(oldest)
+        }
+        handshakes[connection] = session.handshakeBytes
+        handshakeBytes += session.handshakeBytes
+        return ended
+    }
+
+    /// Books the time of a step, and forgets its handshake.
+    package func endStep(of connection: UInt64, at now: UInt64 = SteadyClock.nanoseconds) {
+        nextStep = max(nextStep, stepBegan) + min(now - stepBegan, Self.longestStepNanoseconds) * 3 / 2
+        endHandshake(of: connection)
+    }
+
+    /// The connection is gone.
+    package func endHandshake(of connection: UInt64) {
+        handshakeBytes -= handshakes.removeValue(forKey: connection) ?? 0
+    }
+
+    /// Once a minute for each kind of failure.
+    package func isWorthWarning(_ error: TLSError, at now: UInt64) -> Bool {
+        if let next = warnings[error], now < next { return false }
+        warnings[error] = now + Self.warningMilliseconds
+        return true
+    }
+}
