@@ -24,7 +24,7 @@ enum Refusal {
     case noDisk(shard: Int)
     /// A durable write, while the disk takes none.
     case diskFails
-    /// The other replicas, or the disk, are too far behind.
+    /// Too many records are under way to the other replicas.
     case overloaded
     /// A method for other servers, asked by a connection that has not proved to be one.
     case notPeer
