@@ -50,7 +50,11 @@ package final class Node: Sendable {
     let broadcastBytes = Atomic(0)
     /// Of the writes that it is forwarding.
     let forwardedBytes = Atomic(0)
+    /// Of the values that readers wait for.
+    let awaitedBytes = Atomic(0)
     let underWay = Mutex(Broadcasts())
+    /// The questions under way, each with those who wait for the next one.
+    let questions = Mutex<[Question: [Questioner]]>([:])
     /// For writes that are forwarded to another node.
     let stamper: Mutex<VersionStamper>
     private let handlerCount = Atomic<Int>(0)

@@ -175,6 +175,10 @@ final class World: Surroundings, LateAnswers {
     private let registry = Mutex(RegistryTable())
     private let answers = Mutex<[LateAnswer]>([])
 
+    typealias Question = @Sendable (Result<ResolveResponse, RPCError>) -> Void
+    /// What the node has asked a primary, for a test to answer.
+    let questions = Mutex<[Question]>([])
+
     let now: UInt64 = 1_000_000
     let wall: UInt64 = 1_000_000
 
@@ -195,6 +199,7 @@ final class World: Surroundings, LateAnswers {
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
+        if let completion = completion as? Question { return questions.withLock { $0.append(completion) } }
         completion(.failure(RPCError(.unavailable, "refused", reason: .refused)))
     }
 

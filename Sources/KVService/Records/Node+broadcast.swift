@@ -9,7 +9,9 @@ extension Node {
     /// How long the others may take a committed record for one that may not be.
     private static let flushMilliseconds: UInt64 = 2
     /// With more than this under way, a message travels as a large value does.
-    private static let bulkBytes = 1 << 20
+    static let bulkBytes = 1 << 20
+    /// A copy of such a value costs no more than the request that asks for it.
+    static let smallValueBytes = 1024
 
     /// The size at which a message ends, unless its only record is larger.
     private var messageBytes: Int { min(256 << 10, limits.maxPayloadBytes - StoreRequest.partBytes) }
@@ -19,6 +21,17 @@ extension Node {
         let bytes = broadcastBytes.load(ordering: .relaxed)
         if bytes <= Self.bulkBytes { return true }
         return bytes < max(pool.limitBytes == 0 ? 1 << 30 : pool.limitBytes / 3, 4 * limits.maxPayloadBytes)
+    }
+
+    /// A copy of a record in place. It shares a large value with the record's broadcast, which many may wait for.
+    func copy(_ view: RecordView, now: UInt64) -> Record {
+        guard view.value.count > Self.smallValueBytes else { return Record(view, now: now) }
+        var record = Record(view, withValue: false, now: now)
+        guard record.kind == .live else { return record }
+        let running = underWay.withLock { $0.running[Broadcasts.key(of: record)]?.record }
+        let isSame = running?.version == record.version && running?.key == record.key
+        record.value = (isSame ? running?.value : nil) ?? Array(view.value)
+        return record
     }
 
     func broadcast(_ broadcasts: [Broadcast]) {

@@ -57,9 +57,10 @@ extension Node {
     private static let retryMilliseconds: UInt64 = 10
 
     /// The writes that it is forwarding leave room for another one.
-    var mayForward: Bool {
-        forwardedBytes.load(ordering: .relaxed) < (pool.limitBytes == 0 ? 256 << 20 : max(1 << 20, pool.limitBytes / 8))
-    }
+    var mayForward: Bool { forwardedBytes.load(ordering: .relaxed) < waitingLimitBytes }
+
+    /// What forwarded writes may hold while they wait for the primary, and likewise reads.
+    var waitingLimitBytes: Int { pool.limitBytes == 0 ? 256 << 20 : max(1 << 20, pool.limitBytes / 8) }
 
     /// Follows the rules for a simple client (docs/replication.md): the same stamp as long as an attempt is in doubt.
     func forward(_ write: ForwardedWrite) {

@@ -1,6 +1,21 @@
 import KVCore
 import KVStorage
 import KVWire
+import Synchronization
+
+/// What a node asks the primary, or itself as the primary.
+struct Question: Hashable {
+    let shard: Int
+    let view: UInt64
+    let key: [UInt8]
+}
+
+/// Who waits for the answer to a `Question`.
+struct Questioner {
+    /// How long the primary may take, in milliseconds.
+    let patience: UInt64
+    let completion: @Sendable (Node.Resolved) -> Void
+}
 
 /// Finds the newest committed record of a key where this node can't tell by itself (R5).
 extension Node {
@@ -8,31 +23,68 @@ extension Node {
 
     private static let retryMilliseconds: UInt64 = 5
 
-    /// - Parameter deadline: of the steady clock; later nobody waits.
-    func resolve(_ key: [UInt8], of shard: Int, deadline: UInt64, _ completion: @escaping @Sendable (Resolved) -> Void)
-    {
-        guard let publication = publication(of: shard), let primary = publication.redirect.members.first else {
-            return completion(.failure(notReady(shard)))
-        }
-        @Sendable func take(_ result: Resolved) {
+    /// - Parameters:
+    ///   - valueBytes: the size of the key's value here, by which the answer's is guessed.
+    ///   - deadline: of the steady clock; later nobody waits.
+    func resolve(
+        _ key: [UInt8],
+        of shard: Int,
+        valueBytes: Int = 0,
+        deadline: UInt64,
+        _ completion: @escaping @Sendable (Resolved) -> Void
+    ) {
+        guard let view = view(of: shard), !view.members.isEmpty else { return completion(.failure(notReady(shard))) }
+        let left = deadline - min(deadline, surroundings.now)
+        let patience = valueBytes > Self.bulkBytes ? times.bulk : min(times.silence, max(1, left))
+        let questioner = Questioner(patience: patience) { [self] result in
             guard case .failure(let error) = result, !error.endsRead,
                 surroundings.now + Self.retryMilliseconds < deadline
             else { return completion(result) }
             // The view changes, or its primary is not ready yet.
             surroundings.after(milliseconds: Self.retryMilliseconds) {
-                self.resolve(key, of: shard, deadline: deadline, completion)
+                self.resolve(key, of: shard, valueBytes: valueBytes, deadline: deadline, completion)
             }
         }
-        let view = publication.redirect.number
-        if primary.node == name { return resolveAsPrimary(key, of: shard, view: view, take) }
-        let request = ResolveRequest(shard: shard, view: view, key: key)
-        let left = deadline - min(deadline, surroundings.now)
-        let timeout = UInt32(clamping: min(times.silence, max(1, left)))
-        surroundings.send(request, to: primary.node, timeoutMilliseconds: timeout) { result in
+        let question = Question(shard: shard, view: view.number, key: key)
+        let isFirst = questions.withLock { questions in
+            if questions[question]?.append(questioner) != nil { return false }
+            questions[question] = []
+            return true
+        }
+        if isFirst { ask(question, for: [questioner]) }
+    }
+
+    /// A key has one question under way at most, because each answer copies the value. Those who come meanwhile share
+    /// the next one: the answer under way may be older than their requests.
+    private func ask(_ question: Question, for questioners: [Questioner]) {
+        let patience = questioners.reduce(0) { max($0, $1.patience) }
+        askPrimary(question.key, of: question.shard, patience: patience) { [self] result in
+            let next = questions.withLock { questions in
+                let next = questions.removeValue(forKey: question) ?? []
+                if !next.isEmpty { questions[question] = [] }
+                return next
+            }
+            for questioner in questioners { questioner.completion(result) }
+            if !next.isEmpty { ask(question, for: next) }
+        }
+    }
+
+    private func askPrimary(
+        _ key: [UInt8],
+        of shard: Int,
+        patience: UInt64,
+        _ completion: @escaping @Sendable (Resolved) -> Void
+    ) {
+        guard let view = view(of: shard), let primary = view.members.first else {
+            return completion(.failure(notReady(shard)))
+        }
+        if primary.node == name { return resolveAsPrimary(key, of: shard, view: view.number, completion) }
+        let request = ResolveRequest(shard: shard, view: view.number, key: key)
+        surroundings.send(request, to: primary.node, timeoutMilliseconds: UInt32(clamping: patience)) { result in
             if case .success(let response) = result, let record = response.record {
                 self.commit([StoreRequest.Committed(shard: shard, key: key, version: record.version)])
             }
-            take(result.map(\.record))
+            completion(result.map(\.record))
         }
     }
 
@@ -75,7 +127,7 @@ extension Node {
             stripe.lock()
             defer { stripe.unlock() }
             guard let found = stripe.find(key, hash: hash) else { return nil }
-            let record = Record(found, now: now)
+            let record = copy(found, now: now)
             guard record.kind == .expired else { return record }
             // Nobody may take it for a Delete that came while a write was under way (R4).
             let writer = Version.writer(process, isConditional: true)

@@ -1,6 +1,7 @@
 import KVCore
 import KVStorage
 import KVWire
+import Synchronization
 
 /// Answers a Get under the lock of its key's stripe, or asks the primary (R5).
 extension NodeHandler {
@@ -28,10 +29,9 @@ extension NodeHandler {
             target.pointee.stripe.unlock()
             return nil
         }
-        progress.pointee.lateBytes += record?.value.count ?? 0
+        let valueBytes = record?.value.count ?? 0
         target.pointee.stripe.unlock()
-        resolve(get, of: shard, request)
-        return nil
+        return resolve(get, of: shard, valueBytes: valueBytes, request)
     }
 
     @inline(__always)
@@ -79,17 +79,27 @@ extension NodeHandler {
     // MARK: Reads that others have a part in
 
     @inline(never)
-    func resolve(_ get: UnsafePointer<GetView>, of shard: Int, _ request: UnsafePointer<RequestFrame>) {
-        let address = address(of: request.pointee)
+    func resolve(_ get: UnsafePointer<GetView>, of shard: Int, valueBytes: Int, _ request: UnsafePointer<RequestFrame>)
+        -> Refusal?
+    {
         let (withMetadata, metadataOnly) = (get.pointee.withMetadata, get.pointee.metadataOnly)
+        // Each answer copies the value, also where its reader has left by then.
+        let answerBytes = metadataOnly ? 0 : valueBytes
+        let booked = answerBytes > Node.smallValueBytes ? answerBytes : 0
+        if booked > 0 && node.awaitedBytes.load(ordering: .relaxed) >= node.waitingLimitBytes { return .overloaded }
+        node.awaitedBytes.add(booked, ordering: .relaxed)
+        progress.pointee.lateBytes += answerBytes
+        let address = address(of: request.pointee)
         let deadline = deadline(of: request, now: node.surroundings.now)
-        node.resolve(Array(get.pointee.key), of: shard, deadline: deadline) { result in
+        node.resolve(Array(get.pointee.key), of: shard, valueBytes: valueBytes, deadline: deadline) { [node] result in
+            defer { node.awaitedBytes.subtract(booked, ordering: .relaxed) }
             switch result {
             case .failure(let error): address.send(error)
             case .success(let record):
                 address.send(GetResponse(record, withMetadata: withMetadata, metadataOnly: metadataOnly))
             }
         }
+        return nil
     }
 }
 

@@ -60,7 +60,7 @@ extension NodeHandler {
 
     /// Small requests must not fill the log's buffer with large records: it would drop those of others.
     private func mayLogAgain(_ current: RecordView, for mutation: UnsafePointer<MutationView>) -> Bool {
-        guard current.value.count > 1024, isDurable(mutation), let log = node.log else { return true }
+        guard current.value.count > Node.smallValueBytes, isDurable(mutation), let log = node.log else { return true }
         return !log.records.isBusy
     }
 
@@ -73,7 +73,7 @@ extension NodeHandler {
     ) -> Record? {
         guard isDurable(mutation) || !isAlone && current.isPending else { return nil }
         progress.pointee.lateBytes += current.value.count
-        return Record(current, now: now)
+        return node.copy(current, now: now)
     }
 
     @inline(never)

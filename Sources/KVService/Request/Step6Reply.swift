@@ -18,7 +18,9 @@ extension NodeHandler {
     ) {
         switch judgement {
         case .store: preconditionFailure("stored where the stripe is locked")
-        case .overloaded: writer.error(request.pointee.requestID, Overload.error, to: output)
+        case .overloaded:
+            meter.fail(request.pointee.method, Overload.error.code)
+            writer.error(request.pointee.requestID, Overload.error, to: output)
         case .overwritten(let pending):
             let response = MutationResponse(version: mutation.pointee.withVersion ? mutation.pointee.version : .none)
             if let pending { return refuse(mutation, for: pending, of: shard, response, request) }

@@ -1,0 +1,84 @@
+import KVCore
+import KVWire
+import Synchronization
+import Testing
+
+@testable import KVService
+
+/// Reads at a replica that has to ask the primary.
+@Suite struct ResolveTests {
+    private let server = Server(memoryLimitBytes: 16 << 20)
+    private var key: [UInt8] { server.key() }
+
+    /// Stores a value, and makes the node a replica of n2 without a lease.
+    private func follow(withValueOf bytes: Int) throws {
+        _ = try server.call(SetRequest(key: key, value: .init(repeating: 1, count: bytes)))
+        var publication = try #require(server.node.publication(of: 1))
+        publication.redirect.members[0].node = "n2"
+        server.node.setPublication(of: 1, publication)
+        server.node.table.setReadsUntil(1, 0)
+    }
+
+    /// - Returns: the statuses of those that are answered at once.
+    private func read(times: Int) -> [StatusCode?] {
+        let frames = (0..<times).flatMap { Server.frame(.get, UInt32($0), GetRequest(key: key).encoded()) }
+        return server.exchange(frames).map { StatusCode(rawValue: UInt8(truncatingIfNeeded: $0.header.code)) }
+    }
+
+    /// Answers the only question under way.
+    /// - Returns: the values that readers get.
+    private func answer(_ value: UInt8) throws -> [[UInt8]] {
+        let questions = server.world.questions.withLock { exchange(&$0, with: []) }
+        try #require(questions.count == 1)
+        questions[0](.success(ResolveResponse(record: record([value]))))
+        return try server.exchange([]).map { try (Server.decode($0) as GetResponse).value }
+    }
+
+    private func record(_ value: [UInt8]) -> KVWire.Record {
+        let version = Version(time: 9, writer: 2)
+        return KVWire.Record(
+            key: key,
+            value: value,
+            version: version,
+            ttlMilliseconds: 0,
+            expiresAt: 0,
+            kind: .live,
+            isCommitted: true
+        )
+    }
+
+    /// The answer under way may be older than a write that returned before these readers came.
+    @Test func readersThatComeLaterShareTheNextQuestion() throws {
+        try follow(withValueOf: 1)
+        #expect(read(times: 100).isEmpty)
+        #expect(try answer(1) == [[1]])
+        #expect(read(times: 2).isEmpty)
+        #expect(try answer(2) == Array(repeating: [2], count: 99))
+        #expect(try answer(3) == [[3], [3]])
+        #expect(server.node.questions.withLock { $0.isEmpty })
+    }
+
+    /// An eighth of the memory holds four of the values.
+    @Test func readersOfLargeValuesAreRefusedBeyondALimit() throws {
+        try follow(withValueOf: 512 << 10)
+        for _ in 0..<2 {
+            #expect(read(times: 10) == Array(repeating: .resourceExhausted, count: 6))
+            #expect(try answer(1).count + answer(2).count == 4)
+        }
+    }
+
+    @Test func aCopySharesTheValueThatIsUnderWay() throws {
+        let sent = record(.init(repeating: 1, count: 2000))
+        _ = try server.call(SetRequest(key: key, value: sent.value, version: sent.version))
+        _ = server.node.broadcast(sent, of: 1) { _ in }
+        let found = Mutex<KVWire.Record?>(nil)
+        server.node.resolveAsPrimary(key, of: 1, view: server.node.table.view(of: 1)) { result in
+            found.withLock { $0 = try? result.get() }
+        }
+        let value = try #require(found.withLock { $0?.value })
+        #expect(
+            value.withUnsafeBytes { Int(bitPattern: $0.baseAddress) }
+                == sent.value.withUnsafeBytes { Int(bitPattern: $0.baseAddress) }
+        )
+    }
+}
