@@ -50,6 +50,19 @@ struct TLSSessionTests {
         #expect((pair.shakeHands().server == nil) == (group == "P-256"))
     }
 
+    /// The second list of CAs is too long; so are the protocols of the third hello.
+    @Test(arguments: [(20, 0, true), (200, 0, false), (0, 5000, false)])
+    func aHelloIsBounded(authorities: Int, protocols: Int, isTaken: Bool) throws {
+        let client = try client()
+        let names = SSL_load_client_CA_file(ours.authority)
+        let name = OpaquePointer(OPENSSL_sk_value(names, 0))
+        for _ in 0..<authorities { OPENSSL_sk_push(names, UnsafeRawPointer(X509_NAME_dup(name))) }
+        SSL_CTX_set0_CA_list(client.pointer, names)
+        SSL_CTX_set_alpn_protos(client.pointer, [UInt8](repeating: 1, count: 2 * protocols), UInt32(2 * protocols))
+        let outcome = TLSPair(client: client, server: try server()).shakeHands()
+        #expect(isTaken ? outcome.server == nil : outcome.server?.hasPrefix("its hello is too large") == true)
+    }
+
     @Test func keysMayChangeButNotAllTheTime() throws {
         let pair = try TLSPair(client: client(), server: server())
         #expect(pair.shakeHands() == TLSPair.Outcome())

@@ -40,6 +40,8 @@ package final class TLSContext: Sendable {
     private static let ciphers = "ECDHE+AESGCM:ECDHE+CHACHA20"
     /// The shortest key first, which costs least.
     private static let ciphersuites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+    /// The most bytes of a client's certificates.
+    private static let maxChainBytes = 16 << 10
 
     package let role: Role
     private let reference: Reference
@@ -95,6 +97,8 @@ package final class TLSContext: Sendable {
             SSL_CTX_set_verify(pointer, SSL_VERIFY_PEER, nil)
         case .server(let needsCertificate):
             openssl_choose_protocols(pointer)
+            SSL_CTX_set_client_hello_cb(pointer, { session, alert, _ in ClientHello.check(session, alert) }, nil)
+            SSL_CTX_ctrl(pointer, SSL_CTRL_SET_MAX_CERT_LIST, Self.maxChainBytes, nil)
             guard let authorities = files.authorities else { return }
             SSL_CTX_set_client_CA_list(pointer, SSL_load_client_CA_file(authorities))
             let must = needsCertificate ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0
@@ -110,7 +114,7 @@ package final class TLSContext: Sendable {
     func trustLeaves() { X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(pointer), UInt(X509_V_FLAG_PARTIAL_CHAIN)) }
 
     /// Whether this side's certificate is for a DNS name or an IP address.
-    func isFor(_ host: String) -> Bool {
+    package func isFor(_ host: String) -> Bool {
         guard let certificate = SSL_CTX_get0_certificate(pointer) else { return false }
         defer { ERR_clear_error() }
         return X509_check_ip_asc(certificate, host, 0) == 1 || X509_check_host(certificate, host, 0, 0, nil) == 1

@@ -25,11 +25,11 @@ package struct TLSSession: ~Copyable {
     private var receivedInHandshake = 0
 
     /// The memory of a server's unfinished handshake, by estimate. OpenSSL takes it for a message as soon as its length
-    /// is announced, and a hello or a certificate chain may be long.
+    /// is announced, and a hello or a certificate chain may be long. Parsed, a message may take 48 times its size.
     package var handshakeBytes: Int {
         let state = SSL_get_state(session)
-        let mayBeLong = state == TLS_ST_SR_CLNT_HELLO || state == TLS_ST_SR_CERT || receivedInHandshake > 16 << 10
-        return mayBeLong ? 192 << 10 : 64 << 10
+        let mayBeLong = state == TLS_ST_SR_CLNT_HELLO || state == TLS_ST_SR_CERT
+        return max(mayBeLong ? 192 << 10 : 64 << 10, 48 * min(receivedInHandshake, 24 << 10))
     }
 
     /// - Parameters:
@@ -169,6 +169,9 @@ package struct TLSSession: ~Copyable {
         case (X509_V_ERR_INVALID_PURPOSE, _):
             return TLSError("its certificate is not for this role: a client needs clientAuth, a node serverAuth too")
         case (X509_V_OK, SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE): return TLSError("it shows no certificate")
+        case (X509_V_OK, SSL_R_CALLBACK_FAILED):
+            let limits = "\(ClientHello.maxBytes) bytes, and \(ClientHello.maxNamesBytes) for names of CAs"
+            return TLSError("its hello is too large (limit \(limits)): offer fewer CAs, ciphers and keys")
         case (X509_V_OK, SSL_R_WRONG_VERSION_NUMBER), (X509_V_OK, SSL_R_HTTP_REQUEST):
             return .notTLS
         case (X509_V_OK, SSL_R_UNSUPPORTED_PROTOCOL), (X509_V_OK, SSL_R_NO_SHARED_CIPHER):

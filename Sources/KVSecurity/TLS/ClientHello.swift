@@ -1,0 +1,33 @@
+internal import COpenSSL
+
+/// Bounds a client's hello before OpenSSL parses its extensions. It would keep an object for each entry of their lists
+/// until the connection ends, which takes up to forty times the entry's size.
+enum ClientHello {
+    /// A usual hello has 0.5 KiB, and one with post-quantum keys 2 KiB.
+    static let maxBytes = 8 << 10
+    /// For each of the lists of names.
+    static let maxNamesBytes = 1 << 10
+    private static let listsOfNames = [TLSEXT_TYPE_status_request, TLSEXT_TYPE_certificate_authorities]
+
+    /// As `SSL_client_hello_cb_fn`.
+    static func check(_ session: OpaquePointer?, _ alert: UnsafeMutablePointer<Int32>?) -> Int32 {
+        if fits(session) { return SSL_CLIENT_HELLO_SUCCESS }
+        alert?.pointee = SSL_AD_ILLEGAL_PARAMETER
+        return SSL_CLIENT_HELLO_ERROR
+    }
+
+    private static func fits(_ session: OpaquePointer?) -> Bool {
+        var types: UnsafeMutablePointer<Int32>?
+        var count = 0
+        guard SSL_client_hello_get1_extensions_present(session, &types, &count) == 1 else { return false }
+        defer { CRYPTO_free(types, nil, 0) }
+        var bytes = SSL_client_hello_get0_ciphers(session, nil)
+        for type in UnsafeBufferPointer(start: types, count: count) {
+            var length = 0
+            SSL_client_hello_get0_ext(session, UInt32(type), nil, &length)
+            if length > maxNamesBytes && listsOfNames.contains(type) { return false }
+            bytes += length
+        }
+        return bytes <= maxBytes
+    }
+}
