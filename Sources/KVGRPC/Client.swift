@@ -8,6 +8,8 @@ internal import KVWire
 final class Client {
     let socket: Int32
     let http2: HTTP2Connection
+    /// In milliseconds of the steady clock.
+    let acceptedAt: UInt64
     /// Nil = its bytes are on the socket as they are.
     var tls: TLSLayer?
     private let workspace: TLSWorkspace
@@ -24,11 +26,12 @@ final class Client {
     private(set) var movedBytes = 1
     /// What the server's budget was charged for it.
     var chargedBytes = 0
-    /// The same, as long as it was allowed no call; otherwise 0.
-    var strangerBytes = 0
+    /// The same, as long as it is counted as a stranger; otherwise nil.
+    var strangerBytes: Int?
 
     /// - Parameter workspace: shared by the clients of a loop.
-    init(socket: Int32, http2: HTTP2Connection, tls: TLSLayer?, workspace: TLSWorkspace) {
+    init(socket: Int32, http2: HTTP2Connection, tls: TLSLayer?, workspace: TLSWorkspace, acceptedAt: UInt64) {
+        self.acceptedAt = acceptedAt
         self.socket = socket
         self.http2 = http2
         self.tls = tls
@@ -90,6 +93,8 @@ final class Client {
     /// reset.
     func dismiss(saying bytes: UnsafeRawBufferPointer) {
         isDismissed = true
+        hasMore = false
+        http2.closeAll()
         _ = transmit(bytes)
         shutdown(socket, Int32(SHUT_WR))
     }

@@ -20,6 +20,8 @@ final class GRPCLoop {
     private static let exclusive: UInt32 = 1 << 28
     /// How long nothing is accepted after the system was out of files or memory.
     private static let acceptPauseMilliseconds: UInt64 = 200
+    /// How long a stranger may stay where there are too many clients, and how many too many there may be meanwhile.
+    private static let (trialMilliseconds, excessConnections) = (UInt64(1000), 16)
 
     private let configuration: GRPCServer.Configuration
     private let listener: Listener
@@ -88,7 +90,7 @@ final class GRPCLoop {
                 }
             }
             takeLateAnswers()
-            endStrangersOverBudget()
+            endStrangersOverLimits()
             noticeState()
             let now = clock.milliseconds
             if now >= nextMaintenance {
@@ -108,7 +110,10 @@ final class GRPCLoop {
     private func handle(_ client: Client, _ events: UInt32) {
         if events & Epoll.readable != 0, client.interest & Epoll.readable != 0 {
             guard let count = receive(client) else { return close(client) }
-            if client.isDismissed { return }
+            if client.isDismissed {
+                _ = charge(client)
+                return wait(for: Epoll.readable, of: client)
+            }
             client.http2.now = clock.milliseconds
             let bytes = UnsafeRawBufferPointer(rebasing: input[..<count])
             if count > 0, !client.http2.receive(bytes) { client.isBroken = true }
@@ -133,6 +138,10 @@ final class GRPCLoop {
         let interest =
             client.hasUnsent
             ? Epoll.writable : client.hasMore || isWaiting ? Epoll.readable | Epoll.writable : Epoll.readable
+        wait(for: interest, of: client)
+    }
+
+    private func wait(for interest: UInt32, of client: Client) {
         if interest == client.interest { return }
         client.interest = interest
         epoll.modify(client.socket, events: interest, token: client.http2.number)
@@ -141,7 +150,7 @@ final class GRPCLoop {
     /// Ends a client that holds more than the budget allows, with a word if it takes one.
     private func refuse(_ client: Client) {
         client.http2.refuse()
-        if !client.hasUnsent {
+        if !client.hasUnsent && !client.isDismissed {
             _ = client.http2.write(to: output, limit: Self.bufferBytes)
             _ = client.send(output)
         }
@@ -153,7 +162,7 @@ final class GRPCLoop {
     private func charge(_ client: Client) -> Bool {
         let change = client.heldBytes - client.chargedBytes
         client.chargedBytes += change
-        chargeStranger(client, bytes: client.http2.isTrusted ? 0 : client.chargedBytes)
+        chargeStranger(client, bytes: client.http2.isTrusted ? nil : client.chargedBytes)
         if change == 0 { return true }
         gauges.heldBytes.add(change, ordering: .relaxed)
         while change > 0, gauges.heldBytes.load(ordering: .relaxed) > configuration.budgetBytes {
@@ -170,15 +179,27 @@ final class GRPCLoop {
         return true
     }
 
-    private func chargeStranger(_ client: Client, bytes: Int) {
-        let change = bytes - exchange(&client.strangerBytes, with: bytes)
-        if change != 0 { gauges.strangerBytes.add(change, ordering: .relaxed) }
+    /// - Parameter bytes: nil = it is no stranger.
+    private func chargeStranger(_ client: Client, bytes: Int?) {
+        let before = exchange(&client.strangerBytes, with: bytes)
+        if before == bytes { return }
+        gauges.strangerBytes.add((bytes ?? 0) - (before ?? 0), ordering: .relaxed)
+        gauges.strangerCount.add((bytes == nil ? 0 : 1) - (before == nil ? 0 : 1), ordering: .relaxed)
     }
 
-    private func endStrangersOverBudget() {
+    /// Makes room for the clients of other loops.
+    private func endStrangersOverLimits() {
         while gauges.heldBytes.load(ordering: .relaxed) > configuration.budgetBytes,
-            let largest = clients.values.max(by: { $0.strangerBytes < $1.strangerBytes }), largest.strangerBytes > 0
+            let largest = clients.values.max(by: { $0.strangerBytes ?? 0 < $1.strangerBytes ?? 0 }),
+            largest.strangerBytes ?? 0 > 0
         { refuse(largest) }
+        while gauges.connectionCount.load(ordering: .relaxed) > configuration.maxConnections,
+            let oldest = oldestStranger, clock.milliseconds >= oldest.acceptedAt + Self.trialMilliseconds
+        { close(oldest) }
+    }
+
+    private var oldestStranger: Client? {
+        clients.values.lazy.filter { !$0.http2.isTrusted }.min { $0.http2.number < $1.http2.number }
     }
 
     func close(_ client: Client) {
@@ -186,13 +207,15 @@ final class GRPCLoop {
         workspace.endHandshake(of: client.http2.number)
         client.http2.closeAll()
         gauges.heldBytes.subtract(client.chargedBytes, ordering: .relaxed)
-        chargeStranger(client, bytes: 0)
+        chargeStranger(client, bytes: nil)
         gauges.connectionCount.subtract(1, ordering: .relaxed)
         handler.ended(connection: client.http2.number)
     }
 
     private func endStalled() {
-        for client in Array(clients.values) {
+        for client in Array(clients.values) where clients[client.http2.number] != nil {
+            client.http2.judgeTrust()
+            if !client.http2.isTrusted { chargeStranger(client, bytes: client.chargedBytes) }
             let isSlow =
                 client.movedBytes < configuration.leastBytesPerSecond * Int(configuration.patienceMilliseconds) / 1000
             if client.isStalled() {
@@ -252,13 +275,7 @@ final class GRPCLoop {
             }
             return
         }
-        let knowsStrangers = callGuard != nil || configuration.listener.credentials != nil
-        if knowsStrangers, gauges.connectionCount.load(ordering: .relaxed) >= configuration.maxConnections {
-            // The oldest client that was allowed no call makes room.
-            let strangers = clients.values.filter { !$0.http2.isTrusted }
-            if let oldest = strangers.min(by: { $0.http2.number < $1.http2.number }) { close(oldest) }
-        }
-        guard gauges.connectionCount.load(ordering: .relaxed) < configuration.maxConnections else {
+        guard makePlace() else {
             _ = Glibc.close(socket)
             return
         }
@@ -269,10 +286,24 @@ final class GRPCLoop {
             socket: socket,
             http2: HTTP2Connection(number: lastNumber, limits: limits, callGuard: callGuard),
             tls: listener.makeTLS(isHTTP2: true),
-            workspace: workspace
+            workspace: workspace,
+            acceptedAt: clock.milliseconds
         )
         clients[lastNumber] = client
+        chargeStranger(client, bytes: 0)
         epoll.add(socket, events: client.interest, token: lastNumber)
         advance(client)
+    }
+
+    /// Whether a new client may come in. At a full port the oldest stranger makes room: at once if it is this loop's,
+    /// and within a second if it is another's.
+    private func makePlace() -> Bool {
+        let (count, limit) = (gauges.connectionCount.load(ordering: .relaxed), configuration.maxConnections)
+        if count < limit { return true }
+        guard callGuard != nil || configuration.listener.credentials != nil else { return false }
+        let trusted = count - gauges.strangerCount.load(ordering: .relaxed)
+        guard let oldest = oldestStranger else { return trusted < limit && count < limit + Self.excessConnections }
+        close(oldest)
+        return true
     }
 }

@@ -142,4 +142,5 @@ final class Gauges: Sendable {
     let heldBytes = Atomic(0)
     /// The part of it that clients hold who were allowed no call.
     let strangerBytes = Atomic(0)
+    let strangerCount = Atomic(0)
 }

@@ -73,8 +73,8 @@ extension HTTP2Connection {
             return fail(call, RPCError(.unimplemented, "this server knows no such method"))
         }
         if let refusal = refusal(of: endpoint, token) { return fail(call, refusal) }
-        guard case .store = endpoint else { return }
-        isTrusted = true
+        guard case .store(let method) = endpoint else { return }
+        allowedCall = (method, token)
         (call.token, call.judgedAt) = (token, now)
     }
 
@@ -85,6 +85,11 @@ extension HTTP2Connection {
             call.judgedAt = now
             if let endpoint = call.endpoint, let refusal = refusal(of: endpoint, call.token) { fail(call, refusal) }
         }
+    }
+
+    /// A client whose token was revoked is a stranger again.
+    func judgeTrust() {
+        if let (method, token) = allowedCall, refusal(of: .store(method), token) != nil { allowedCall = nil }
     }
 
     private static let verdictMilliseconds: UInt64 = 100

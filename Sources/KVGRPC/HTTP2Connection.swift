@@ -44,8 +44,9 @@ final class HTTP2Connection {
     var now: UInt64 = 0
     /// The client has shown that it speaks HTTP/2.
     var isEstablished = false
-    /// A call of the store was allowed here.
-    var isTrusted = false
+    /// The last call of the store that was allowed here, as long as it would be allowed again.
+    var allowedCall: (method: Method, token: [UInt8]?)?
+    var isTrusted: Bool { allowedCall != nil }
 
     init(number: UInt64, limits: Limits, callGuard: (any CallGuard)? = nil) {
         self.number = number

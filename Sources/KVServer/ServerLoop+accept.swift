@@ -102,7 +102,8 @@ extension ServerLoop {
     /// It may stay.
     private mutating func endTrial(_ connection: Connection.Pointer) {
         connection.pointee.trial = .none
-        connection.pointee.deadline = 0
+        // A connection that ends, or leaves its answers unread, keeps its deadline.
+        if connection.pointee.phase == .open && connection.pointee.output.isEmpty { connection.pointee.deadline = 0 }
         trials.removeAll { $0 == connection }
     }
 

@@ -19,6 +19,17 @@ extension ServerLoop {
         return false
     }
 
+    /// A connection whose token was revoked is a stranger again, as if it were new.
+    mutating func findRevoked(_ handler: some RequestHandler) {
+        for connection in connections where !connection.pointee.isStranger {
+            guard handler.isStranger(connection: connection.pointee.protocolState.number) else { continue }
+            connection.pointee.isStranger = true
+            connection.pointee.acceptedAt = clock.monotonic
+            gauges.strangerCount.add(1, ordering: .relaxed)
+            planDeadlineCheck(at: clock.monotonic + configuration.trialMilliseconds)
+        }
+    }
+
     /// As `read`, but outside the cross-connection batch, so that a stranger can be closed at any time.
     @inline(never)
     mutating func readStranger(_ connection: Connection.Pointer, handler: some RequestHandler) {

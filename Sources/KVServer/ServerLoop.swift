@@ -104,6 +104,7 @@ struct ServerLoop: ~Copyable {
     mutating func run(handler: some RequestHandler) {
         var nextMaintenance: UInt64 = 0
         var nextEvent = 0
+        var accessRevision = handler.accessRevision
 
         while true {
             if nextEvent == eventCount {
@@ -145,6 +146,7 @@ struct ServerLoop: ~Copyable {
                 // do.
                 let pause = max(eventCount > 0 ? 1 : 0, handler.maintain(now: clock.now))
                 nextMaintenance = clock.monotonic + UInt64(pause)
+                if exchange(&accessRevision, with: handler.accessRevision) != accessRevision { findRevoked(handler) }
             }
             if clock.monotonic >= nextDeadlineCheck { checkDeadlines(handler) }
         }

@@ -129,6 +129,8 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     func isMember(connection: UInt64) -> Bool
     /// The server wants a token or a certificate, and this connection has shown none that counts.
     func isStranger(connection: UInt64) -> Bool
+    /// Changes when a connection may have become a stranger again.
+    var accessRevision: UInt64 { get }
 
     /// A connection is gone, and its number is not used again.
     func ended(connection: UInt64)
@@ -152,6 +154,7 @@ extension RequestHandler {
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }
     package func isStranger(connection: UInt64) -> Bool { false }
+    package var accessRevision: UInt64 { 0 }
     package func ended(connection: UInt64) {}
 
     package func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {

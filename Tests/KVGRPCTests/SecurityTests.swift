@@ -2,6 +2,7 @@ import Glibc
 import KVSecurity
 import KVServer
 import KVWire
+import Synchronization
 import TestCertificates
 import Testing
 
@@ -75,6 +76,27 @@ struct SecurityTests {
         #expect(clients[0].isAtEnd)
     }
 
+    /// Nothing is booked for a client after its TLS has failed, so its calls must not go on.
+    @Test func aDismissedClientKeepsNoCalls() {
+        let http2 = HTTP2Connection(number: 2, limits: .init(maxPayloadBytes: 1000))
+        let workspace = TLSWorkspace(budgetBytes: 0, loopCount: 1)
+        let client = Client(socket: -1, http2: http2, tls: nil, workspace: workspace, acceptedAt: 0)
+        let fields = HTTP2Probe.block(HTTP2Probe.callFields("/kv.Kv/Get"))
+        let frames = [
+            HTTP2Probe.Frame(type: HTTP2Probe.FrameType.settings),
+            HTTP2Probe.Frame(
+                type: HTTP2Probe.FrameType.headers,
+                flags: HTTP2Probe.endHeaders,
+                stream: 1,
+                payload: fields
+            ),
+        ]
+        let bytes = Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + frames.flatMap(\.bytes)
+        #expect(bytes.withUnsafeBytes(http2.receive) && http2.calls.count == 1)
+        client.dismiss(saying: UnsafeRawBufferPointer(start: nil, count: 0))
+        #expect(http2.calls.isEmpty)
+    }
+
     @Test func aPortCanTakeBoth() throws {
         let server = try secureServer(acceptsPlain: true)
         #expect(try server.get("here").value == "here")
@@ -90,6 +112,24 @@ struct SecurityTests {
         while client.receive() != nil {}
         #expect(client.isAtEnd)
         #expect(try server.get("here").status == "3")
+    }
+
+    @Test func aClientWithARevokedTokenMakesRoom() throws {
+        let server = try GRPCTestServer(isGuarded: true) {
+            ($0.maxConnections, $0.threadCount, $0.patienceMilliseconds) = (1, 4, 500)
+        }
+        func client(_ token: String) throws -> HTTP2Probe {
+            let client = try HTTP2Probe(server.address)
+            let stream = client.send("/kv.Kv/Get", Self.get, [("authorization", "Bearer \(token)")])
+            #expect(client.answer(to: stream).status == "0")
+            return client
+        }
+        let revoked = try client("once")
+        for _ in 0..<30_000 where server.server.gauges.strangerCount.load(ordering: .relaxed) == 0 { usleep(1000) }
+        let honest = try client("right")
+        while revoked.receive() != nil {}
+        #expect(revoked.isAtEnd)
+        withExtendedLifetime(honest) {}
     }
 
     @Test func clientsWithoutATokenMakeRoom() throws {

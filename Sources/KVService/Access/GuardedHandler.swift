@@ -90,6 +90,8 @@ package final class GuardedHandler: RequestHandler {
         callers[connection]?.isKnown != true && !isMember(connection: connection)
     }
 
+    package var accessRevision: UInt64 { revision }
+
     package func ended(connection: UInt64) {
         callers[connection] = nil
         handler.ended(connection: connection)

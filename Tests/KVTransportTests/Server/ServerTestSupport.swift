@@ -29,6 +29,8 @@ final class EchoHandler: RequestHandler {
         let steps = Atomic<Int>(0)
         /// A connection is a stranger until it sends Authenticate.
         let wantsToken = Atomic(false)
+        /// No token counts any more.
+        let isRevoked = Atomic(false)
         /// While the first is set, a Get of `hold` stops its loop, and sets the second.
         let isHeld = Atomic(false)
         let isHolding = Atomic(false)
@@ -126,8 +128,10 @@ final class EchoHandler: RequestHandler {
     func isMember(connection: UInt64) -> Bool { members.contains(connection) }
 
     func isStranger(connection: UInt64) -> Bool {
-        counters.wantsToken.load(ordering: .relaxed) && !authenticated.contains(connection)
+        counters.wantsToken.load(ordering: .relaxed) && (!authenticated.contains(connection) || accessRevision > 0)
     }
+
+    var accessRevision: UInt64 { counters.isRevoked.load(ordering: .relaxed) ? 1 : 0 }
 
     func hello(connection: UInt64, now: UInt64) -> Hello {
         Hello(serverTimeMilliseconds: now, limits: Limits(), node: "n1", serverVersion: "1.0.0", mapEpoch: 7)

@@ -63,6 +63,15 @@ struct StrangerTests {
         withExtendedLifetime(strangers) {}
     }
 
+    @Test func aRevokedTokenKeepsNoConnection() throws {
+        let server = try server { ($0.prefaceTimeoutMilliseconds, $0.trialMilliseconds) = (2000, 100) }
+        let client = try known(at: server)
+        server.counters.isRevoked.store(true, ordering: .relaxed)
+        try eventually("it is ended") { server.server.connectionCount == 0 }
+        #expect(server.server.strangerCount == 0)
+        withExtendedLifetime(client) {}
+    }
+
     /// The loop reads the guest's request, and accepts the one that takes its place, in one pass.
     @Test func aConnectionThatLosesItsPlaceIsAnsweredFirst() throws {
         let server = try TestServer { ($0.threadCount, $0.maxConnections, $0.reservedConnections) = (1, 2, 1) }
