@@ -156,7 +156,8 @@ let package = Package(
         .executableTarget(
             name: "Fuzz",
             dependencies: [
-                "ChildProcess", "Fuzzing", "KVRegistry", "KVSecurity", "KVSharding", "KVWire",
+                "ChildProcess", "COpenSSL", "Fuzzing", "KVRegistry", "KVSecurity", "KVSharding", "KVWire",
+                "TestCertificates",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             path: "Tests/Fuzz",

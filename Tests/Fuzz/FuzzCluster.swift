@@ -2,30 +2,34 @@ internal import ChildProcess
 internal import Foundation
 internal import Fuzzing
 internal import KVRegistry
+internal import KVSecurity
 internal import KVSharding
 internal import KVWire
 internal import Synchronization
 
 /// Three servers with eight shards, two replicas each, and some values of an honest client.
 final class FuzzCluster: Sendable {
-    private static let nodes = ["n1", "n2", "n3"]
+    static let nodes = ["n1", "n2", "n3"]
     private static let shardCount = 8
-    private static let honestCount = 200
     /// Beyond what the first minutes bring.
     private static let growthMax = 64 << 20
 
+    let ports: [Int]
+    let servers: [Child]
     private let seed: UInt64
     private let directory: URL
-    private let ports: [Int]
     /// What makes a connection one of another server.
     private let identity: ClusterIdentity
-    private let servers: [Child]
+    /// The honest client's.
+    private let token: AccessToken?
 
-    init(binary: String, seed: UInt64) async throws {
+    /// - Parameter security: TLS, tokens, tight limits and all ports; nil = none of them.
+    init(binary: String, seed: UInt64, security: FuzzSecurity? = nil) async throws {
         self.seed = seed
+        token = security?.writer
         directory = FileManager.default.temporaryDirectory.appendingPathComponent("shardkv-fuzz-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-        ports = try FuzzConnection.freePorts(Self.nodes.count)
+        ports = try security?.ports.map(\.native) ?? FuzzSocket.freePorts(Self.nodes.count)
         let map = try ShardMap(
             numShards: Self.shardCount,
             nodes: Dictionary(
@@ -44,8 +48,11 @@ final class FuzzCluster: Sendable {
         identity = ClusterIdentity(name: "fuzz \(seed)", shardCount: Self.shardCount, secret: "\(seed)")
         let registry = try openRegistry(registryPath)
         _ = try await registry.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
-        servers = try Self.nodes.map { [directory] node in
-            let options = ["--node", node, "--max-memory", "512MiB", "--registry", registryPath]
+        servers = try Self.nodes.enumerated().map { [directory] number, node in
+            var options = ["--node", node, "--max-memory", "512MiB", "--registry", registryPath]
+            if let security {
+                options += security.options(of: number) + ["--data-dir", directory.appendingPathComponent(node).path]
+            }
             let log = directory.appendingPathComponent("\(node).log")
             return try Child([binary, "server", "--shardmap", mapFile.path] + options, log: log)
         }
@@ -63,16 +70,13 @@ final class FuzzCluster: Sendable {
 
     /// How many values of the honest client no server has; with `storing`, those that could not be stored.
     private func missing(storing: Bool) -> Int {
-        var missing = Set((0..<Self.honestCount).map { Array("honest \($0)".utf8) })
+        var missing = Set(HonestValue.all)
         for port in ports {
-            guard let connection = try? FuzzConnection(port) else { continue }
-            for key in missing {
-                let frame =
-                    storing
-                    ? FuzzConnection.frame(.set, 1, SetRequest(key: key, value: key).encoded())
-                    : FuzzConnection.frame(.get, 1, GetRequest(key: key).encoded())
-                guard let answer = connection.exchange([frame])?.first, answer.header.code & 0xFF == 0 else { continue }
-                if storing || (try? GetResponse(decoding: answer.payload))?.value == key { missing.remove(key) }
+            guard let connection = try? FuzzConnection(port, token: token) else { continue }
+            for value in missing {
+                let frame = FuzzConnection.frame(storing ? .set : .get, 1, storing ? value.set : value.get)
+                guard let answer = connection.exchange([frame])?.first, answer.status == .ok else { continue }
+                if storing || value.isIn(answer.payload) { missing.remove(value) }
             }
         }
         return missing.count
@@ -80,20 +84,19 @@ final class FuzzCluster: Sendable {
 
     /// Sends requests to these methods from two threads, as a client or as another server.
     func attack(_ methods: [Method], asServer: Bool, until end: Date) -> FuzzWork {
-        let begin = Date()
-        return FuzzWork(
-            (0..<2).map { thread in
-                { self.attack(methods, asServer: asServer, until: end, stream: UInt64(thread)) }
-            } + [{ self.watch(from: begin, until: end) }]
-        )
+        work(until: end) { self.attack(methods, asServer: asServer, until: end, fuzzer: $0) }
     }
 
-    private func attack(_ methods: [Method], asServer: Bool, until end: Date, stream: UInt64) -> FuzzTally {
-        var tally = FuzzTally()
-        var fuzzer = RequestFuzzer(
-            seed: seed &* 31 &+ stream,
-            knowledge: .init(shardCount: Self.shardCount, nodes: Self.nodes, now: 0, epoch: 1)
-        )
+    /// Runs a job on two threads, each with a fuzzer of its own, and watches the servers' memory meanwhile.
+    func work(until end: Date, _ job: @escaping @Sendable (RequestFuzzer) -> FuzzTally) -> FuzzWork {
+        let begin = Date()
+        let knowledge = RequestFuzzer.Knowledge(shardCount: Self.shardCount, nodes: Self.nodes, now: 0, epoch: 1)
+        let fuzzers = (0..<2).map { RequestFuzzer(seed: seed &* 31 &+ $0, knowledge: knowledge) }
+        return FuzzWork(fuzzers.map { fuzzer in { job(fuzzer) } } + [{ self.watch(from: begin, until: end) }])
+    }
+
+    private func attack(_ methods: [Method], asServer: Bool, until end: Date, fuzzer: RequestFuzzer) -> FuzzTally {
+        var (tally, fuzzer) = (FuzzTally(), fuzzer)
         while Date() < end && tally.faults.isEmpty {
             fuzzer.knowledge.now = UInt64(Date().timeIntervalSince1970 * 1000)
             guard let connection = try? FuzzConnection(fuzzer.pick(ports)) else {
@@ -114,8 +117,7 @@ final class FuzzCluster: Sendable {
                     break
                 }
                 for answer in answers {
-                    let status = StatusCode(rawValue: UInt8(truncatingIfNeeded: answer.header.code))
-                    tally.answers[status?.name ?? "?", default: 0] += 1
+                    tally.answers[answer.status?.name ?? "?", default: 0] += 1
                     fuzzer.hear(answer.payload)
                 }
                 if answers.count < count { tally.faults = ["a request got no answer"] }
@@ -150,14 +152,37 @@ final class FuzzCluster: Sendable {
         var tally = FuzzTally()
         if !servers.allSatisfy(\.isRunning) { tally.faults.append("a server ended") }
         let lost = missing(storing: false)
-        if lost > 0 { tally.faults.append("\(lost) of \(Self.honestCount) values are gone") }
+        if lost > 0 { tally.faults.append("\(lost) of \(HonestValue.all.count) values are gone") }
         return tally
     }
 
+    /// Ends the servers. Their logs stay if one has ended by itself.
     func end() {
+        let haveSurvived = servers.allSatisfy(\.isRunning)
         for server in servers { server.end() }
+        guard haveSurvived else { return print("the servers' logs are in \(directory.path)") }
         try? FileManager.default.removeItem(at: directory)
     }
+}
+
+/// A value that no attack may change, and that only a client with the permission may see.
+struct HonestValue: Hashable {
+    static let all = (0..<200).map { HonestValue(number: $0) }
+    /// How each of the values begins.
+    static let mark = Array("the secret of ".utf8)
+
+    let number: Int
+
+    private var key: [UInt8] { Array("honest \(number)".utf8) }
+    /// Some are large, so that unread answers fill a connection.
+    var isSmall: Bool { !number.isMultiple(of: 50) }
+    private var value: [UInt8] { Self.mark + key + [UInt8](repeating: 0x2E, count: isSmall ? 0 : 100_000) }
+
+    var get: [UInt8] { GetRequest(key: key).encoded() }
+    var set: [UInt8] { SetRequest(key: key, value: value).encoded() }
+    var delete: [UInt8] { DeleteRequest(key: key).encoded() }
+
+    func isIn(_ getResponse: [UInt8]) -> Bool { (try? GetResponse(decoding: getResponse))?.value == value }
 }
 
 /// Some jobs on threads of their own, as they block.

@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import ChildProcess
 internal import Foundation
 internal import Fuzzing
 internal import KVWire
@@ -8,7 +9,7 @@ internal import KVWire
 struct FuzzCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "fuzz",
-        abstract: "Requests that no client would send, to every method of real servers."
+        abstract: "Requests that no client would send, to every method and port of real servers."
     )
 
     @Option(help: "How long.")
@@ -30,7 +31,11 @@ struct FuzzCommand: AsyncParsableCommand {
         let methods = Method.all
         let clients = try await FuzzCluster(binary: binary, seed: seed)
         defer { clients.end() }
+        let security = try FuzzSecurity()
+        let secured = try await FuzzCluster(binary: binary, seed: seed, security: security)
+        defer { secured.end() }
         let end = Date(timeIntervalSinceNow: seconds)
+        let ofVisitors = Crowd(at: secured, security).visit(until: end)
         // Clients alone can do no harm, however long they go on: these servers live for the whole run.
         let ofClients = clients.attack(
             methods.filter { $0.name.hasPrefix("kv.Kv.") }.map(\.method),
@@ -49,13 +54,17 @@ struct FuzzCommand: AsyncParsableCommand {
                 asServer: true,
                 until: min(end, Date(timeIntervalSinceNow: 60))
             ).wait()
+            if !cluster.servers.allSatisfy(\.isRunning) { ofAll.faults.append("a server ended") }
         }
+        // It is that of the last minute alone.
+        ofAll.memory = nil
         let summary = FuzzReport(
             seed: seed,
             seconds: seconds,
             build: build,
             ofClients: ofClients.wait() + clients.inspect(),
-            ofAll: ofAll
+            ofAll: ofAll,
+            ofVisitors: ofVisitors.wait() + secured.inspect()
         )
         print(summary.text)
         if let report { try Data(summary.text.utf8).write(to: URL(fileURLWithPath: report)) }

@@ -6,6 +6,8 @@ struct FuzzTally: Sendable {
     /// By status.
     var answers: [String: Int] = [:]
     var endedConnections = 0
+    /// By their port.
+    var visitors: [String: Int] = [:]
     /// What must not happen.
     var faults: [String] = []
     /// Resident bytes of all servers after a tenth of the time, and at the end.
@@ -19,6 +21,7 @@ struct FuzzTally: Sendable {
 
     static func += (left: inout FuzzTally, right: FuzzTally) {
         left.answers.merge(right.answers, uniquingKeysWith: +)
+        left.visitors.merge(right.visitors, uniquingKeysWith: +)
         left.endedConnections += right.endedConnections
         left.faults += right.faults
         left.memory = right.memory ?? left.memory
@@ -31,27 +34,39 @@ struct FuzzReport {
     let build: String
     let ofClients: FuzzTally
     let ofAll: FuzzTally
+    let ofVisitors: FuzzTally
 
-    var faults: [String] { ofClients.faults + ofAll.faults }
+    private var tallies: [FuzzTally] { [ofClients, ofAll, ofVisitors] }
+    var faults: [String] { tallies.flatMap(\.faults) }
 
     /// Markdown.
     var text: String {
-        let memory = ofClients.memory.map { "\($0.early >> 20) MiB, \($0.late >> 20) MiB" } ?? "-"
-        return """
-            # Requests that no client would send
+        """
+        # Requests that no client would send
 
-            `scripts/fuzz.sh --seconds \(Int(seconds)) --seed \(seed)`, \(build) build, \(Date().formatted(.iso8601)).
-            Three servers get requests to the methods of clients for the whole time, three others to all methods, and begin anew each minute.
+        `scripts/fuzz.sh --seconds \(Int(seconds)) --seed \(seed)`, \(build) build, \(Date().formatted(.iso8601)).
+        Three clusters of three servers run side by side. One gets requests to the methods of clients. One gets requests
+        to all methods, and begins anew each minute. One has TLS, tokens, disks and tight limits, and gets visitors at
+        all its ports who stall, garble and vanish.
 
-            | | methods of clients | all methods |
-            |---|---|---|
-            | answers | \(ofClients.answers.values.reduce(0, +)) | \(ofAll.answers.values.reduce(0, +)) |
-            | by status | \(Self.list(ofClients.answers)) | \(Self.list(ofAll.answers)) |
-            | connections that the servers ended | \(ofClients.endedConnections) | \(ofAll.endedConnections) |
-            | memory of the servers after a tenth of the time, and at the end | \(memory) | |
-            | faults | \(Self.list(ofClients.faults)) | \(Self.list(ofAll.faults)) |
+        | | methods of clients | all methods | visitors |
+        |---|---|---|---|
+        \(row("answers") { "\($0.answers.values.reduce(0, +))" })
+        \(row("by status") { Self.list($0.answers) })
+        \(row("visitors") { Self.list($0.visitors) })
+        \(row("connections that the servers ended") { "\($0.endedConnections)" })
+        \(row("memory of the servers after a tenth of the time, and at the end", Self.memory))
+        \(row("faults") { Self.list($0.faults) })
 
-            """
+        """
+    }
+
+    private func row(_ title: String, _ cell: (FuzzTally) -> String) -> String {
+        "| \(title) | \(tallies.map(cell).joined(separator: " | ")) |"
+    }
+
+    private static func memory(of tally: FuzzTally) -> String {
+        tally.memory.map { "\($0.early >> 20) MiB, \($0.late >> 20) MiB" } ?? ""
     }
 
     private static func list(_ answers: [String: Int]) -> String {

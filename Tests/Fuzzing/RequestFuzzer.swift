@@ -45,6 +45,8 @@ package struct RequestFuzzer: Sendable {
 
     package mutating func pick<Element>(_ elements: [Element]) -> Element { elements.randomElement(using: &random)! }
 
+    package mutating func number(in range: ClosedRange<Int>) -> Int { random.number(range) }
+
     /// The payload of a request to this method.
     package mutating func payload(of method: Method) -> [UInt8] {
         guard let input = Self.inputs[method] else { preconditionFailure("kv.proto has no method \(method)") }

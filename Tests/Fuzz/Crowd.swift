@@ -1,0 +1,117 @@
+internal import ChildProcess
+internal import Foundation
+internal import Fuzzing
+internal import KVWire
+internal import Synchronization
+
+/// More visitors than a cluster has room for, beside honest clients whose connections must last. After each minute the
+/// visitors leave, and the servers must give back all that they held for them.
+final class Crowd: Sendable {
+    /// The files that a server may open later than at its start: connections to other nodes, and segments of its log.
+    private static let laterFiles = 32
+
+    private let cluster: FuzzCluster
+    private let security: FuzzSecurity
+    private let filesAtStart: [Int]
+    private let pause = Barrier()
+
+    init(at cluster: FuzzCluster, _ security: FuzzSecurity) {
+        self.cluster = cluster
+        self.security = security
+        filesAtStart = cluster.servers.map(Self.openFiles)
+    }
+
+    func visit(until end: Date) -> FuzzWork {
+        let rounds = Int((end.timeIntervalSinceNow / 60).rounded(.up))
+        return cluster.work(until: end) { [self] fuzzer in
+            var (tally, fuzzer) = (FuzzTally(), fuzzer)
+            for round in 0..<rounds {
+                do {
+                    let seconds = end.timeIntervalSinceNow / Double(rounds - round)
+                    try visit(until: Date(timeIntervalSinceNow: seconds), &fuzzer, &tally)
+                } catch {
+                    tally.faults.append("\(error)")
+                }
+                pause.meet { if tally.faults.isEmpty { tally.faults = leftovers() } }
+            }
+            return tally
+        }
+    }
+
+    private func visit(until end: Date, _ fuzzer: inout RequestFuzzer, _ tally: inout FuzzTally) throws {
+        let connect = Result { try cluster.ports.map { try FuzzConnection($0, token: security.writer) } }
+        // The other thread's visitors would take their places.
+        pause.meet {}
+        let honest = try connect.get()
+        var visitors: [Visitor?] = []
+        while Date() < end && tally.faults.isEmpty {
+            // Some of the last wave stay.
+            let size = fuzzer.pick([3, 10, 30, 80])
+            visitors = (0..<size).map { $0 < visitors.count && fuzzer.chance(0.3) ? visitors[$0] : nil }
+            let (usual, endOfWave) = (Visitor.Kind(&fuzzer), Date(timeIntervalSinceNow: 0.5))
+            while Date() < endOfWave {
+                fuzzer.knowledge.now = UInt64(Date().timeIntervalSince1970 * 1000)
+                for place in visitors.indices {
+                    if let visitor = visitors[place] {
+                        if !visitor.step(&fuzzer, &tally) { visitors[place] = nil }
+                    } else {
+                        let kind = fuzzer.chance(0.9) ? usual : Visitor.Kind(&fuzzer)
+                        visitors[place] = try Visitor(kind, security, &fuzzer)
+                        tally.visitors["\(kind.port)", default: 0] += 1
+                    }
+                }
+                try read(fuzzer.pick(HonestValue.all.filter(\.isSmall)), at: honest[usual.node])
+            }
+        }
+    }
+
+    private func read(_ value: HonestValue, at connection: FuzzConnection) throws {
+        guard let answer = connection.exchange([FuzzConnection.frame(.get, 1, value.get)])?.first else {
+            throw FuzzError("an honest client lost its connection, or got no answer")
+        }
+        if answer.status == .ok && !value.isIn(answer.payload) { throw FuzzError("a Get returned another value") }
+    }
+
+    /// What the servers still hold a minute after all visitors have left.
+    private func leftovers() -> [String] {
+        var faults: [String] = []
+        for _ in 0..<600 {
+            faults = cluster.servers.indices.compactMap { node in
+                if Self.openFiles(of: cluster.servers[node]) > filesAtStart[node] + Self.laterFiles {
+                    return "sockets stay open"
+                }
+                let isEmpty = metrics(of: node).contains("\nshardkv_connection_memory_bytes 0\n")
+                return isEmpty ? nil : "the memory of connections stays booked, or there are no metrics"
+            }
+            if faults.isEmpty { break }
+            Thread.sleep(forTimeInterval: 0.1)
+        }
+        if (try? security.renew()) == nil { faults.append("the certificates could not be renewed") }
+        return faults
+    }
+
+    private func metrics(of node: Int) -> String {
+        guard let socket = try? FuzzSocket(security.ports[node].admin) else { return "" }
+        socket.write(Array("GET /metrics HTTP/1.1\r\nHost: fuzz\r\nConnection: close\r\n\r\n".utf8))
+        var answer: [UInt8] = []
+        while socket.wait(), socket.flush(), let arrived = socket.receive() { answer += arrived }
+        return String(decoding: answer, as: UTF8.self)
+    }
+
+    private static func openFiles(of server: Child) -> Int {
+        (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(server.identifier)/fd").count) ?? 0
+    }
+}
+
+/// Where two threads wait for each other.
+private final class Barrier: Sendable {
+    private let arrivals = Atomic(0)
+    private let done = DispatchSemaphore(value: 0)
+
+    /// The later one does the job, and the other waits for it.
+    func meet(_ job: () -> Void) {
+        if arrivals.add(1, ordering: .relaxed).oldValue.isMultiple(of: 2) { return done.wait() }
+        job()
+        done.signal()
+    }
+}
