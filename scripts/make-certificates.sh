@@ -44,6 +44,8 @@ if [ ! -e "$directory/ca.key" ]; then
     run req -x509 "${new_key[@]}" -keyout "$directory/ca.key" -out "$directory/ca.pem" -days 3650 \
         -subj "/CN=ShardKV $(openssl rand -hex 4)" -addext keyUsage=critical,keyCertSign,cRLSign
 fi
+[ "$(openssl x509 -in "$directory/ca.pem" -noout -pubkey)" = "$(openssl pkey -in "$directory/ca.key" -pubout)" ] ||
+    fail "$directory/ca.key is not the key of $directory/ca.pem: use the folder in which that CA was made"
 for name in "$@"; do
     names="DNS:${name%%@*}"
     usage=clientAuth

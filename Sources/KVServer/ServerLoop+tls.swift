@@ -89,7 +89,7 @@ extension ServerLoop {
         warn(of: .notTLS, connection)
         let error = RPCError(
             .invalidArgument,
-            "the server speaks TLS at this port: give the client the CA of its certificate",
+            "the server speaks TLS at this port: connect with the CA of its certificate (--tls-ca)",
             serverTimeMilliseconds: clock.now
         )
         let answer = OutputBuffer(capacity: 512)

@@ -38,8 +38,9 @@ struct TokenCommand: ParsableCommand {
         let token = AccessToken.random()
         try FollowedFile.withLock(file) {
             var list = try TokenFile(path: file)
-            try list.add(token.digest, for: name, allow: allow)
+            let hasRevoked = try list.add(token.digest, for: name, allow: allow)
             try list.write()
+            if hasRevoked { StandardStream.note("warning: the oldest token of \(name) is revoked; a name has two") }
         }
         try StandardStream.output.write("\(token.text)\n")
     }

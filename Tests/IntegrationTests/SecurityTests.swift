@@ -108,6 +108,25 @@ extension ProcessTests {
             #expect(!plain.text.contains("start") && plain.errors.contains("--tls-ca"), "\(plain.text)")
         }
 
+        @Test func aCertificateForAnotherAddressIsNamedAtTheStart() async throws {
+            let secure = try await SecureCluster()
+            let token = try await secure.makeToken("web", "--allow", "read")
+            try secure.certificates.make(["n2@10.0.0.2"])
+            try secure.start()
+            try await eventually("n2 logs it") { secure.cluster.logs.contains("it is not for 127.0.0.1; make one") }
+            try await eventually("the status blames n2") {
+                try await secure.run("status", token: token).errors.contains("refused by n2: check their --tls")
+            }
+        }
+
+        @Test func aThirdTokenSaysThatItRevokesTheFirst() async throws {
+            let secure = try await SecureCluster()
+            for count in 1...3 {
+                let command = try RunningProcess(["token", "web", "--allow", "read", "--file", secure.tokens])
+                #expect(try await command.finish().errors.contains("is revoked") == (count == 3))
+            }
+        }
+
         /// As any other program sees the port.
         @Test func onlyStrongProtocolsAreSpoken() async throws {
             let secure = try await SecureCluster()

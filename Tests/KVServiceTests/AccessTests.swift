@@ -131,7 +131,7 @@ struct AccessTests {
         let callGuard = TokenGuard(guarded.server.handler, rules: guarded.rules)
         _ = callGuard.refusal(of: .set, token: nil, connection: 9, names: ["other"])
         let refusals = try #require(guarded.rules.takeRefusals())
-        #expect(refusals.count == 3 && refusals.last.hasSuffix("n1 lists no certificate of other"))
+        #expect(refusals.count == 3 && refusals.last.hasSuffix("n1 lists no certificate of other: add it to --tokens"))
         #expect(guarded.rules.takeRefusals() == nil)
         let sets = try #require(guarded.server.node.requestTotals.first { $0.method == "Set" })
         #expect(sets.requests == 3 && sets.errors == [.permissionDenied: 1, .unauthenticated: 2])
@@ -148,9 +148,13 @@ struct AccessTests {
         )
         #expect(
             message(.nothing, .get)
-                == "UNAUTHENTICATED: kv.Kv.Get needs the permission read, and the client has sent no token"
+                == "UNAUTHENTICATED: kv.Kv.Get needs the permission read, and the client has sent no token: "
+                + "commands take it from --token-file or SHARDKV_TOKEN"
         )
-        #expect(message(.certificate(["x"]), .getStatus)?.hasSuffix("n1 lists no certificate of x") == true)
+        #expect(
+            message(.certificate(["x"]), .getStatus)?.hasSuffix("n1 lists no certificate of x: add it to --tokens")
+                == true
+        )
         #expect(message(.certificate(["web"]), .get) == nil)
         let token = AccessToken.random()
         let refusal = try #require(message(.token(token.digest), .get))

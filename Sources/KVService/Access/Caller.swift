@@ -46,12 +46,17 @@ struct Caller {
         let what = "\(method.name) needs \(needed.isEmpty ? "a token" : "the permission \(needed)")"
         if isKnown { return RPCError(.permissionDenied, "\(what), and this caller has \(permissions)") }
         switch proof {
-        case .nothing: return RPCError(.unauthenticated, "\(what), and the client has sent no token")
+        case .nothing:
+            let advice = "commands take it from --token-file or SHARDKV_TOKEN"
+            return RPCError(.unauthenticated, "\(what), and the client has sent no token: \(advice)")
         case .token:
             return RPCError(.unauthenticated, "\(what), and \(node) does not know the token: it may have been replaced")
         case .certificate(let names):
             let names = names.joined(separator: ", ")
-            return RPCError(.unauthenticated, "\(what), and \(node) lists no certificate of \(names)")
+            return RPCError(
+                .unauthenticated,
+                "\(what), and \(node) lists no certificate of \(names): add it to --tokens"
+            )
         }
     }
 }

@@ -8,7 +8,13 @@ extension ClusterStatus {
     private static let fullShare = 0.9
 
     var problems: [String] {
-        var problems = unservedShards + told(\.problems)
+        // A node that refuses runs, though the others hear nothing of it.
+        let running = nodes.filter(\.isRefusal).map(\.name)
+        var problems =
+            unservedShards
+            + told(\.problems).filter { line in
+                !running.contains { line.hasPrefix("\($0) does not answer") }
+            }
         for node in nodes {
             switch node.answer {
             case .failure(let failure) where node.isRefusal: problems.append(failure.message.onOneLine)

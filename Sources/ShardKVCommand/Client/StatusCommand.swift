@@ -61,7 +61,10 @@ struct StatusCommand: AsyncParsableCommand {
                 throw CommandFailure("not ready: \(status.obstacles.joined(separator: "; "))")
             }
             if status.nodes.contains(where: \.isRefusal) {
-                throw CommandFailure("refused: check --tls-ca, --token-file and the nodes' addresses")
+                let names = status.nodes.filter(\.isRefusal).map(\.name).joined(separator: ", ")
+                let othersAnswer = status.nodes.contains { (try? $0.answer.get()) != nil }
+                let advice = othersAnswer ? "their --tls-… options, --tokens" : "--tls-ca, --token-file"
+                throw CommandFailure("refused by \(names): check \(advice) and the nodes' addresses")
             }
             let silent = status.nodes.filter { if case .failure = $0.answer { true } else { false } }.map(\.name)
             if !silent.isEmpty { throw CommandFailure("no answer from \(silent.joined(separator: ", "))") }

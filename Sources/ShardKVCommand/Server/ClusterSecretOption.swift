@@ -54,7 +54,9 @@ extension ClusterIdentity {
             return ClusterIdentity(name: name, shardCount: shardCount, secret: text)
         case (_?, true): fault = "has another secret: copy the --cluster-secret-file of its other nodes"
         case (nil, true): fault = "has its secret in a file: add --cluster-secret-file FILE"
-        case (_?, false): fault = "began with its secret in the registry: leave --cluster-secret-file out"
+        case (_?, false):
+            fault =
+                "began with its secret in the registry: leave --cluster-secret-file out, or restore a backup into a new one"
         }
         throw RegistryError(.unusable, "cluster \(name) \(fault)")
     }

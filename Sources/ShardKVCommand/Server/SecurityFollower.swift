@@ -82,6 +82,9 @@ final class SecurityFollower: Sendable {
         if security.isMapSecure, neighbours.hasOtherNodes, let refusal = security.credentials?.refusal {
             return ["\(refusal): replace the certificate"]
         }
+        if security.isMapSecure, let host = neighbours.host, security.credentials?.context.isFor(host) == false {
+            return ["clients refuse the certificate: it is not for \(host); make one that names this address"]
+        }
         let advice = security.isMapSecure && !security.hasAuthority ? "; this node has no --tls-ca" : ""
         return neighbours.strangers.sorted { $0.key < $1.key }.map { "cannot connect to \($0): \($1)\(advice)" }
     }

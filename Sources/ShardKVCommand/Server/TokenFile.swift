@@ -26,7 +26,8 @@ struct TokenFile {
 
     /// Adds a token, in the place of the name's oldest one if there are two.
     /// - Parameter allow: nil = as the newest one.
-    mutating func add(_ token: TokenDigest, for name: String, allow: Permissions?) throws(CommandFailure) {
+    /// - Returns: whether it took that place.
+    mutating func add(_ token: TokenDigest, for name: String, allow: Permissions?) throws(CommandFailure) -> Bool {
         var known: [(line: Int, entry: AccessList.Entry)] = []
         do throws(AccessList.Fault) {
             for (index, line) in lines.enumerated() {
@@ -40,7 +41,9 @@ struct TokenFile {
             throw CommandFailure("\(name) has no token yet: say what it may do, such as --allow read,write")
         }
         lines.append(Substring(AccessList.Entry(name: name, permissions: permissions, proof: .token(token)).line))
-        if known.count >= AccessList.maxTokensPerName { lines.remove(at: known[0].line) }
+        guard known.count >= AccessList.maxTokensPerName else { return false }
+        lines.remove(at: known[0].line)
+        return true
     }
 
     /// Servers see the file before or after the change.
