@@ -45,8 +45,8 @@ static inline void openssl_choose_protocols(SSL_CTX *context) {
 
 static inline void openssl_mark_http2(SSL *connection) { SSL_set_app_data(connection, connection); }
 
-// Refuses key exchanges in finite fields (groups 256 to 511): with the largest, a stranger gets a tenth of a second of
-// CPU for each handshake. The system's configuration still decides among the other groups.
+// Refuses key exchanges in finite fields (groups 256 to 511): with the largest, an anonymous client gets a tenth of a
+// second of CPU for each handshake. The system's configuration still decides among the other groups.
 
 typedef int (*openssl_security_check)(const SSL *, const SSL_CTX *, int, int, int, void *, void *);
 

@@ -26,8 +26,8 @@ final class Client {
     private(set) var movedBytes = 1
     /// What the server's budget was charged for it.
     var chargedBytes = 0
-    /// The same, as long as it is counted as a stranger; otherwise nil.
-    var strangerBytes: Int?
+    /// The same, as long as it is counted as anonymous; otherwise nil.
+    var anonymousBytes: Int?
 
     /// - Parameter workspace: shared by the clients of a loop.
     init(socket: Int32, http2: HTTP2Connection, tls: TLSLayer?, workspace: TLSWorkspace, acceptedAt: UInt64) {

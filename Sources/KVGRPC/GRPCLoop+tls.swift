@@ -6,12 +6,12 @@ internal import Logging
 /// Where a client's bytes come in, which may be encrypted.
 extension GRPCLoop {
     /// What a turn reads of a client that was allowed no call yet: a few dozen calls at most.
-    private static let strangerBytes = 2048
+    private static let anonymousBytes = 2048
 
     /// Puts what has arrived into `input`.
     /// - Returns: how many bytes that are, 0 = none now; nil = the connection has ended.
     func receive(_ client: Client) -> Int? {
-        let limit = client.http2.isTrusted ? input.count : Self.strangerBytes + (client.tls?.session.heldBytes ?? 0)
+        let limit = client.http2.isTrusted ? input.count : Self.anonymousBytes + (client.tls?.session.heldBytes ?? 0)
         let room = UnsafeMutableRawBufferPointer(rebasing: input[..<limit])
         guard let tls = client.tls, !client.isDismissed else { return client.receive(into: room) }
         if client.isShakingHands && !workspace.mayStep(client.http2.number) { return 0 }

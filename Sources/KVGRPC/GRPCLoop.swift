@@ -20,7 +20,8 @@ final class GRPCLoop {
     private static let exclusive: UInt32 = 1 << 28
     /// How long nothing is accepted after the system was out of files or memory.
     private static let acceptPauseMilliseconds: UInt64 = 200
-    /// How long a stranger may stay where there are too many clients, and how many too many there may be meanwhile.
+    /// How long an anonymous client may stay where there are too many clients, and how many too many there may be
+    /// meanwhile.
     private static let (trialMilliseconds, excessConnections) = (UInt64(1000), 16)
 
     private let configuration: GRPCServer.Configuration
@@ -90,7 +91,7 @@ final class GRPCLoop {
                 }
             }
             takeLateAnswers()
-            endStrangersOverLimits()
+            endAnonymousOverLimits()
             noticeState()
             let now = clock.milliseconds
             if now >= nextMaintenance {
@@ -157,12 +158,13 @@ final class GRPCLoop {
         close(client)
     }
 
-    /// Books what the client's calls hold now. Above the budget strangers end first, then the clients that hold most.
+    /// Books what the client's calls hold now. Above the budget anonymous clients end first, then the clients that hold
+    /// most.
     /// - Returns: false = that is this one.
     private func charge(_ client: Client) -> Bool {
         let change = client.heldBytes - client.chargedBytes
         client.chargedBytes += change
-        chargeStranger(client, bytes: client.http2.isTrusted ? nil : client.chargedBytes)
+        chargeAnonymous(client, bytes: client.http2.isTrusted ? nil : client.chargedBytes)
         if change == 0 { return true }
         gauges.heldBytes.add(change, ordering: .relaxed)
         while change > 0, gauges.heldBytes.load(ordering: .relaxed) > configuration.budgetBytes {
@@ -170,8 +172,8 @@ final class GRPCLoop {
                 (client.http2.isTrusted ? 0 : min(1, client.chargedBytes), client.chargedBytes)
             }
             guard let largest = clients.values.max(by: { rank($0) < rank($1) }), rank(largest) > rank(client) else {
-                // Other loops end their strangers in their next pass.
-                let trusted = gauges.heldBytes.load(ordering: .relaxed) - gauges.strangerBytes.load(ordering: .relaxed)
+                // Other loops end their anonymous clients in their next pass.
+                let trusted = gauges.heldBytes.load(ordering: .relaxed) - gauges.anonymousBytes.load(ordering: .relaxed)
                 return client.http2.isTrusted && trusted <= configuration.budgetBytes
             }
             refuse(largest)
@@ -179,26 +181,26 @@ final class GRPCLoop {
         return true
     }
 
-    /// - Parameter bytes: nil = it is no stranger.
-    private func chargeStranger(_ client: Client, bytes: Int?) {
-        let before = exchange(&client.strangerBytes, with: bytes)
+    /// - Parameter bytes: nil = it is not anonymous.
+    private func chargeAnonymous(_ client: Client, bytes: Int?) {
+        let before = exchange(&client.anonymousBytes, with: bytes)
         if before == bytes { return }
-        gauges.strangerBytes.add((bytes ?? 0) - (before ?? 0), ordering: .relaxed)
-        gauges.strangerCount.add((bytes == nil ? 0 : 1) - (before == nil ? 0 : 1), ordering: .relaxed)
+        gauges.anonymousBytes.add((bytes ?? 0) - (before ?? 0), ordering: .relaxed)
+        gauges.anonymousCount.add((bytes == nil ? 0 : 1) - (before == nil ? 0 : 1), ordering: .relaxed)
     }
 
     /// Makes room for the clients of other loops.
-    private func endStrangersOverLimits() {
+    private func endAnonymousOverLimits() {
         while gauges.heldBytes.load(ordering: .relaxed) > configuration.budgetBytes,
-            let largest = clients.values.max(by: { $0.strangerBytes ?? 0 < $1.strangerBytes ?? 0 }),
-            largest.strangerBytes ?? 0 > 0
+            let largest = clients.values.max(by: { $0.anonymousBytes ?? 0 < $1.anonymousBytes ?? 0 }),
+            largest.anonymousBytes ?? 0 > 0
         { refuse(largest) }
         while gauges.connectionCount.load(ordering: .relaxed) > configuration.maxConnections,
-            let oldest = oldestStranger, clock.milliseconds >= oldest.acceptedAt + Self.trialMilliseconds
+            let oldest = oldestAnonymous, clock.milliseconds >= oldest.acceptedAt + Self.trialMilliseconds
         { close(oldest) }
     }
 
-    private var oldestStranger: Client? {
+    private var oldestAnonymous: Client? {
         clients.values.lazy.filter { !$0.http2.isTrusted }.min { $0.http2.number < $1.http2.number }
     }
 
@@ -207,7 +209,7 @@ final class GRPCLoop {
         workspace.endHandshake(of: client.http2.number)
         client.http2.closeAll()
         gauges.heldBytes.subtract(client.chargedBytes, ordering: .relaxed)
-        chargeStranger(client, bytes: nil)
+        chargeAnonymous(client, bytes: nil)
         gauges.connectionCount.subtract(1, ordering: .relaxed)
         handler.ended(connection: client.http2.number)
     }
@@ -215,7 +217,7 @@ final class GRPCLoop {
     private func endStalled() {
         for client in Array(clients.values) where clients[client.http2.number] != nil {
             client.http2.judgeTrust()
-            if !client.http2.isTrusted { chargeStranger(client, bytes: client.chargedBytes) }
+            if !client.http2.isTrusted { chargeAnonymous(client, bytes: client.chargedBytes) }
             let isSlow =
                 client.movedBytes < configuration.leastBytesPerSecond * Int(configuration.patienceMilliseconds) / 1000
             if client.isStalled() {
@@ -290,19 +292,19 @@ final class GRPCLoop {
             acceptedAt: clock.milliseconds
         )
         clients[lastNumber] = client
-        chargeStranger(client, bytes: 0)
+        chargeAnonymous(client, bytes: 0)
         epoll.add(socket, events: client.interest, token: lastNumber)
         advance(client)
     }
 
-    /// Whether a new client may come in. At a full port the oldest stranger makes room: at once if it is this loop's,
-    /// and within a second if it is another's.
+    /// Whether a new client may come in. At a full port the oldest anonymous client makes room: at once if it is this
+    /// loop's, and within a second if it is another's.
     private func makePlace() -> Bool {
         let (count, limit) = (gauges.connectionCount.load(ordering: .relaxed), configuration.maxConnections)
         if count < limit { return true }
         guard callGuard != nil || configuration.listener.credentials != nil else { return false }
-        let trusted = count - gauges.strangerCount.load(ordering: .relaxed)
-        guard let oldest = oldestStranger else { return trusted < limit && count < limit + Self.excessConnections }
+        let trusted = count - gauges.anonymousCount.load(ordering: .relaxed)
+        guard let oldest = oldestAnonymous else { return trusted < limit && count < limit + Self.excessConnections }
         close(oldest)
         return true
     }

@@ -141,6 +141,6 @@ final class Gauges: Sendable {
     let connectionCount = Atomic(0)
     let heldBytes = Atomic(0)
     /// The part of it that clients hold who were allowed no call.
-    let strangerBytes = Atomic(0)
-    let strangerCount = Atomic(0)
+    let anonymousBytes = Atomic(0)
+    let anonymousCount = Atomic(0)
 }

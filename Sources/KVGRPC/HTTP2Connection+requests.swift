@@ -87,7 +87,7 @@ extension HTTP2Connection {
         }
     }
 
-    /// A client whose token was revoked is a stranger again.
+    /// A client whose token was revoked is anonymous again.
     func judgeTrust() {
         if let (method, token) = allowedCall, refusal(of: .store(method), token) != nil { allowedCall = nil }
     }

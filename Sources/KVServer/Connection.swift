@@ -33,7 +33,7 @@ struct Connection: ~Copyable {
     /// Nil = its bytes are on the socket as they are.
     var tls: TLSLayer?
     /// It is in its handshake, or has not shown the token that the server wants.
-    var isStranger = true
+    var isAnonymous = true
     /// By the monotonic clock.
     var acceptedAt: UInt64 = 0
     var protocolState: ServerConnection

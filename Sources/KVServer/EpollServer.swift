@@ -43,7 +43,7 @@ package final class EpollServer: Sendable {
     /// The connections that are open now, over all loops.
     package var connectionCount: Int { gauges.connectionCount.load(ordering: .relaxed) }
 
-    var strangerCount: Int { gauges.strangerCount.load(ordering: .relaxed) }
+    var anonymousCount: Int { gauges.anonymousCount.load(ordering: .relaxed) }
 
     /// How many connections ended because they sent a request or read an answer too slowly.
     package var slowConnectionCount: Int { gauges.endedForRate.load(ordering: .relaxed) }

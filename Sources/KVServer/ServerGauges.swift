@@ -5,8 +5,8 @@ final class ServerGauges: Sendable {
     let isDraining = Atomic<Bool>(false)
     let isStopping = Atomic<Bool>(false)
     let connectionCount = Atomic<Int>(0)
-    /// Those of them that are strangers.
-    let strangerCount = Atomic<Int>(0)
+    /// Those of them that are anonymous.
+    let anonymousCount = Atomic<Int>(0)
     let heldBytes = Atomic<Int>(0)
     /// A loop that is asked for memory ends a connection only if it weighs so much.
     let leastWeight = Atomic<Int>(0)

@@ -5,7 +5,8 @@ internal import Synchronization
 
 /// New connections. Where clients have taken all but the reserved ones, others are taken on trial: those stay that
 /// prove to be other nodes by their first request, or ask for the status as operators do. A client stays too if only
-/// strangers hold the places. A client in excess loses its place to the next that comes, so that there always is one.
+/// anonymous clients hold the places. A client in excess loses its place to the next that comes, so that there always
+/// is one.
 extension ServerLoop {
     /// Takes the connections that wait.
     mutating func accept(isSecure: Bool) {
@@ -49,7 +50,7 @@ extension ServerLoop {
         trial: Connection.Trial = .none
     ) {
         gauges.connectionCount.add(1, ordering: .relaxed)
-        gauges.strangerCount.add(1, ordering: .relaxed)
+        gauges.anonymousCount.add(1, ordering: .relaxed)
         let patience =
             trial == .none ? configuration.prefaceTimeoutMilliseconds : configuration.trialMilliseconds
         let connection = Connection.make(
@@ -91,11 +92,12 @@ extension ServerLoop {
         }
     }
 
-    /// Strangers hold the place that a client would have. They may yet show a token, so half of the reserve stays free.
+    /// Anonymous clients hold the place that a client would have. They may yet show a token, so half of the reserve
+    /// stays free.
     private func hasPlace(for connection: Connection.Pointer) -> Bool {
         let count = gauges.connectionCount.load(ordering: .relaxed)
-        let known = count - gauges.strangerCount.load(ordering: .relaxed)
-        return !connection.pointee.isStranger && known <= unreservedConnections
+        let known = count - gauges.anonymousCount.load(ordering: .relaxed)
+        return !connection.pointee.isAnonymous && known <= unreservedConnections
             && count - trials.count < (unreservedConnections + maxConnections) / 2
     }
 

@@ -20,8 +20,8 @@ extension ServerLoop {
             settle(connection)
         } else if connection.pointee.phase == .lingering {
             if receive(connection, into: readBuffer, handler: handler) != nil { return }
-        } else if connection.pointee.isStranger && staysStranger(connection, handler) {
-            readStranger(connection, handler: handler)
+        } else if connection.pointee.isAnonymous && staysAnonymous(connection, handler) {
+            readAnonymous(connection, handler: handler)
         } else if readsDirectly(connection) {
             readLargeFrame(connection, handler: handler)
         } else {
@@ -60,10 +60,10 @@ extension ServerLoop {
 
     /// Handles what the connection's own memory holds.
     mutating func handleWaiting(_ connection: Connection.Pointer, handler: some RequestHandler) {
-        let isStranger = connection.pointee.isStranger
-        let limit = isStranger ? Self.strangerRequests : configuration.maxRequestsPerTurn
+        let isAnonymous = connection.pointee.isAnonymous
+        let limit = isAnonymous ? Self.anonymousRequests : configuration.maxRequestsPerTurn
         let progress = answer(connection.pointee.input.bytes, of: connection, requestLimit: limit, handler: handler)
-        if isStranger { _ = staysStranger(connection, handler) }
+        if isAnonymous { _ = staysAnonymous(connection, handler) }
         connection.pointee.input.consume(progress.consumed)
         if progress.consumed > 0 { beginFrame(connection) }
         finish(connection, progress)

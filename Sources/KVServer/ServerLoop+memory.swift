@@ -54,11 +54,11 @@ extension ServerLoop {
     }
 
     /// Bytes times milliseconds: what it keeps from others. One that moves counts as if it had paused for a moment.
-    /// Strangers end first, and other nodes last.
+    /// Anonymous clients end first, and other nodes last.
     private func weight(_ connection: Connection.Pointer) -> Int {
         let pause = clock.monotonic - min(clock.monotonic, connection.pointee.movedAt)
         let weight = connection.pointee.chargedBytes * Int(100 + min(pause, 100_000))
-        return connection.pointee.isStranger ? weight << 16 : connection.pointee.isOfNode ? weight >> 4 : weight
+        return connection.pointee.isAnonymous ? weight << 16 : connection.pointee.isOfNode ? weight >> 4 : weight
     }
 
     /// Ends a connection for what it holds. Unsent answers end in the middle of a frame, where no other can follow;

@@ -212,7 +212,7 @@ struct ServerLoop: ~Copyable {
         acceptor?.resumeIfDue(at: clock.monotonic, on: mailbox.epoll)
         nextDeadlineCheck = acceptor?.resumesAt ?? .max
         for connection in connections.reversed() {
-            if connection.pointee.isStranger, staysStranger(connection, handler), hasOverstayed(connection) {
+            if connection.pointee.isAnonymous, staysAnonymous(connection, handler), hasOverstayed(connection) {
                 close(connection)
                 continue
             }
@@ -242,8 +242,8 @@ struct ServerLoop: ~Copyable {
     /// Ends a connection at once and frees it.
     mutating func close(_ connection: Connection.Pointer) {
         gauges.heldBytes.subtract(connection.pointee.chargedBytes, ordering: .relaxed)
-        if connection.pointee.isStranger {
-            gauges.strangerCount.subtract(1, ordering: .relaxed)
+        if connection.pointee.isAnonymous {
+            gauges.anonymousCount.subtract(1, ordering: .relaxed)
             workspace.endHandshake(of: connection.pointee.protocolState.number)
         }
         if connection.pointee.interest != Epoll.readable { waitingCount -= 1 }

@@ -128,8 +128,8 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// Another server, or an operator, has proved on this connection that it belongs to the cluster.
     func isMember(connection: UInt64) -> Bool
     /// The server wants a token or a certificate, and this connection has shown none that counts.
-    func isStranger(connection: UInt64) -> Bool
-    /// Changes when a connection may have become a stranger again.
+    func isAnonymous(connection: UInt64) -> Bool
+    /// Changes when a connection may have become anonymous again.
     var accessRevision: UInt64 { get }
 
     /// A connection is gone, and its number is not used again.
@@ -153,7 +153,7 @@ extension RequestHandler {
     package func beginPass() {}
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }
-    package func isStranger(connection: UInt64) -> Bool { false }
+    package func isAnonymous(connection: UInt64) -> Bool { false }
     package var accessRevision: UInt64 { 0 }
     package func ended(connection: UInt64) {}
 

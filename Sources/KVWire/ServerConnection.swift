@@ -29,7 +29,7 @@ package struct ServerConnection: ~Copyable {
     /// The most requests in a batch: enough to hide the memory's latency, few enough to stay in the nearest cache.
     package static let batchLimit = 32
     /// The largest request of a client that has not shown the token that the server wants.
-    private static let strangerPayloadBytes = 2048
+    private static let anonymousPayloadBytes = 2048
     /// A payload longer than this is not worth skipping: the connection ends.
     private static let longestSkip = 1 << 30
 
@@ -44,12 +44,12 @@ package struct ServerConnection: ~Copyable {
     package let number: UInt64
     private var phase = Phase.preface
     private let limitBytes: Int
-    /// It rises to `limitBytes` with the first larger request of a client that is no stranger.
+    /// It rises to `limitBytes` with the first larger request of a client that is not anonymous.
     private var maxPayloadBytes: Int
 
     package init(limits: Limits, number: UInt64 = 0) {
         limitBytes = limits.maxPayloadBytes
-        maxPayloadBytes = min(limitBytes, Self.strangerPayloadBytes)
+        maxPayloadBytes = min(limitBytes, Self.anonymousPayloadBytes)
         self.number = number
     }
 
@@ -207,8 +207,8 @@ package struct ServerConnection: ~Copyable {
                     let request = RequestFrame(header, payload: payload, connection: number)
                     if !request.method.isShort {
                         if count > 0 { break scan }
-                        // A stranger's is refused, which needs no turn.
-                        guard handler.isStranger(connection: number) else {
+                        // An anonymous client's is refused, which needs no turn.
+                        guard handler.isAnonymous(connection: number) else {
                             return Progress(consumed: parsed, bytesNeeded: 0, closes: false, awaitsTurn: true)
                         }
                     }
@@ -270,11 +270,11 @@ package struct ServerConnection: ~Copyable {
         }
     }
 
-    /// Raises the limit, if that lets this request in and the client is no stranger.
+    /// Raises the limit, if that lets this request in and the client is not anonymous.
     @inline(never)
     private mutating func mayGrow(for header: FrameHeader, _ handler: some RequestHandler) -> Bool {
         guard header.type == FrameType.request.rawValue, header.payloadLength <= limitBytes,
-            !handler.isStranger(connection: number)
+            !handler.isAnonymous(connection: number)
         else { return false }
         maxPayloadBytes = limitBytes
         return true

@@ -138,7 +138,7 @@ final class Visitor {
     private func listen(_ fuzzer: inout RequestFuzzer, _ tally: inout FuzzTally) -> Bool {
         if kind.isDeaf && socket.tls?.isEstablished != false { return true }
         guard let arrived = socket.receive(limit: fuzzer.chance(0.9) ? 1 << 18 : 100) else { return false }
-        if !mayRead && arrived.contains(HonestValue.mark) { tally.faults.append("a value went to a stranger") }
+        if !mayRead && arrived.contains(HonestValue.mark) { tally.faults.append("a value went to an anonymous client") }
         language.hear(arrived, &tally)
         return true
     }

@@ -156,13 +156,13 @@ struct HostileTests {
         #expect((100_000..<2 << 20).contains(server.heldBytes))
     }
 
-    @Test func strangersEndBeforeAClientThatHoldsMore() throws {
+    @Test func anonymousClientsEndBeforeAClientThatHoldsMore() throws {
         let server = try GRPCTestServer { $0.budgetBytes = 1 << 20 }
-        let strangers = try (0..<8).map { _ in try HTTP2Probe(server.address) }
-        for stranger in strangers {
-            let calls = (0..<100).map { _ in stranger.call("/grpc.health.v1.Health/Watch", []) }
-            stranger.send(calls.flatMap(\.bytes))
-            while let frame = stranger.receive(), frame.stream != calls.last?.stream {}
+        let anonymous = try (0..<8).map { _ in try HTTP2Probe(server.address) }
+        for anonymous in anonymous {
+            let calls = (0..<100).map { _ in anonymous.call("/grpc.health.v1.Health/Watch", []) }
+            anonymous.send(calls.flatMap(\.bytes))
+            while let frame = anonymous.receive(), frame.stream != calls.last?.stream {}
         }
         // It reads no answer yet.
         let client = try HTTP2Probe(server.address, settings: [0, 4, 0, 0, 0, 0])
@@ -173,7 +173,7 @@ struct HostileTests {
         #expect(!client.isAtEnd)
         for _ in 0..<2000 where server.heldBytes > 1 << 20 { usleep(5000) }
         #expect(server.heldBytes <= 1 << 20)
-        withExtendedLifetime(strangers) {}
+        withExtendedLifetime(anonymous) {}
     }
 
     @Test func aRoutedCallHasAtMostTwentySeconds() throws {

@@ -125,7 +125,7 @@ struct SecurityTests {
             return client
         }
         let revoked = try client("once")
-        for _ in 0..<30_000 where server.server.gauges.strangerCount.load(ordering: .relaxed) == 0 { usleep(1000) }
+        for _ in 0..<30_000 where server.server.gauges.anonymousCount.load(ordering: .relaxed) == 0 { usleep(1000) }
         let honest = try client("right")
         while revoked.receive() != nil {}
         #expect(revoked.isAtEnd)
@@ -137,9 +137,9 @@ struct SecurityTests {
         func status(_ client: HTTP2Probe, _ token: String) -> String? {
             client.answer(to: client.send("/kv.Kv/Get", Self.get, [("authorization", "Bearer \(token)")])).status
         }
-        let (first, stranger) = (try HTTP2Probe(server.address), try HTTP2Probe(server.address))
-        #expect(status(first, "right") == "0" && status(stranger, "wrong") == "16")
+        let (first, anonymous) = (try HTTP2Probe(server.address), try HTTP2Probe(server.address))
+        #expect(status(first, "right") == "0" && status(anonymous, "wrong") == "16")
         #expect(status(try HTTP2Probe(server.address), "right") == "0" && status(first, "right") == "0")
-        #expect(status(stranger, "wrong") == nil)
+        #expect(status(anonymous, "wrong") == nil)
     }
 }

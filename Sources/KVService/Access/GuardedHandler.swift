@@ -86,7 +86,7 @@ package final class GuardedHandler: RequestHandler {
 
     package func isMember(connection: UInt64) -> Bool { handler.isMember(connection: connection) }
 
-    package func isStranger(connection: UInt64) -> Bool {
+    package func isAnonymous(connection: UInt64) -> Bool {
         callers[connection]?.isKnown != true && !isMember(connection: connection)
     }
 

@@ -27,7 +27,7 @@ final class EchoHandler: RequestHandler {
         let loops = Atomic<Int>(0)
         /// Of answers that take several.
         let steps = Atomic<Int>(0)
-        /// A connection is a stranger until it sends Authenticate.
+        /// A connection is anonymous until it sends Authenticate.
         let wantsToken = Atomic(false)
         /// No token counts any more.
         let isRevoked = Atomic(false)
@@ -127,7 +127,7 @@ final class EchoHandler: RequestHandler {
 
     func isMember(connection: UInt64) -> Bool { members.contains(connection) }
 
-    func isStranger(connection: UInt64) -> Bool {
+    func isAnonymous(connection: UInt64) -> Bool {
         counters.wantsToken.load(ordering: .relaxed) && (!authenticated.contains(connection) || accessRevision > 0)
     }
 

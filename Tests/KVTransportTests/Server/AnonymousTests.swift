@@ -9,7 +9,7 @@ import Testing
 
 /// Connections that have shown no token, and those that come and go at a full server.
 @Suite(.serialized)
-struct StrangerTests {
+struct AnonymousTests {
     private static let certificates = Result { try TestCertificates(["n1@127.0.0.1"]) }
     private static let token = request(.authenticate)
 
@@ -51,16 +51,16 @@ struct StrangerTests {
         #expect(try (0..<2).map { _ in try client.receive()?.header.code } == [0, 0])
     }
 
-    @Test func strangersGiveTheirPlacesToClientsWithAToken() throws {
+    @Test func anonymousClientsGiveTheirPlacesToClientsWithAToken() throws {
         let server = try server {
             ($0.maxConnections, $0.reservedConnections, $0.prefaceTimeoutMilliseconds) = (6, 2, 60_000)
         }
-        let strangers = try (0..<4).map { _ in try server.client() }
+        let anonymous = try (0..<4).map { _ in try server.client() }
         let client = try known(at: server)
-        try eventually("strangers leave") { server.server.connectionCount < 4 }
+        try eventually("anonymous clients leave") { server.server.connectionCount < 4 }
         try client.get("here", requestID: 2)
         #expect(try client.receive()?.value == Array("here".utf8))
-        withExtendedLifetime(strangers) {}
+        withExtendedLifetime(anonymous) {}
     }
 
     @Test func aRevokedTokenKeepsNoConnection() throws {
@@ -68,7 +68,7 @@ struct StrangerTests {
         let client = try known(at: server)
         server.counters.isRevoked.store(true, ordering: .relaxed)
         try eventually("it is ended") { server.server.connectionCount == 0 }
-        #expect(server.server.strangerCount == 0)
+        #expect(server.server.anonymousCount == 0)
         withExtendedLifetime(client) {}
     }
 
@@ -94,15 +94,15 @@ struct StrangerTests {
         let server = try server(isSecure: true) {
             ($0.threadCount, $0.memoryBudgetBytes, $0.prefaceTimeoutMilliseconds) = (1, 1 << 20, 60_000)
         }
-        let strangers = try (0..<400).map { _ in
+        let anonymous = try (0..<400).map { _ in
             let client = try TestClient(server.address)
             try client.send([0x16, 3, 1, 0, 4, 1, 2, 0, 0])
             return client
         }
-        #expect(try strangers[0].receive() == nil)
+        #expect(try anonymous[0].receive() == nil)
         try eventually("the oldest have ended") { server.server.connectionCount == 341 }
         #expect(try Visitor(server, 1, isSecure: true).isEstablished)
-        withExtendedLifetime(strangers) {}
+        withExtendedLifetime(anonymous) {}
     }
 
     @Test func clientsThatAreSilentAtFirstLeaveReservedPlaces() throws {
@@ -117,7 +117,7 @@ struct StrangerTests {
         withExtendedLifetime(early) {}
     }
 
-    @Test func aStrangerTakesNoTurns() throws {
+    @Test func anAnonymousClientTakesNoTurns() throws {
         let server = try server { _ in }
         let client = try server.client()
         try client.send(Self.request(.getStatus) + Self.token + Self.request(.getStatus))
@@ -153,7 +153,7 @@ struct StrangerTests {
         for visitor in visitors { visitor.client.reset() }
         server.counters.answerDeletes()
         try eventually("all have left") { server.server.connectionCount == 0 }
-        #expect(server.heldBytes == 0 && server.server.strangerCount == 0)
+        #expect(server.heldBytes == 0 && server.server.anonymousCount == 0)
         try server.expectItServes()
     }
 
@@ -170,7 +170,7 @@ struct StrangerTests {
             client = try TestClient(server.address, receiveBufferBytes: 4096)
             key = "visitor \(number + 10_000)"
             if isSecure {
-                let files = TLSFiles(authorities: try StrangerTests.certificates.get().authority)
+                let files = TLSFiles(authorities: try AnonymousTests.certificates.get().authority)
                 session = TLSSession(try TLSContext(files, role: .client), expectedName: "n1")
                 try session?.start(answer: output)
                 flush()

@@ -1,0 +1,53 @@
+internal import KVSecurity
+internal import KVWire
+internal import Synchronization
+
+/// A connection is anonymous until its handshake is complete and it has shown a token, where the server wants one.
+/// Everybody who reaches the port can open one. So an anonymous client gets short turns and little memory, and ends
+/// first.
+extension ServerLoop {
+    /// What an anonymous client gets in a turn: one small read, and about one batch of requests.
+    static let (anonymousBytes, anonymousRequests) = (4096, 8)
+
+    /// Asks again whether a connection still is anonymous.
+    @inline(never)
+    func staysAnonymous(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> Bool {
+        if connection.pointee.tls?.session.isEstablished == false { return true }
+        if handler.isAnonymous(connection: connection.pointee.protocolState.number) { return true }
+        connection.pointee.isAnonymous = false
+        if connection.pointee.trial == .greeted { connection.pointee.trial = .proved }
+        gauges.anonymousCount.subtract(1, ordering: .relaxed)
+        return false
+    }
+
+    /// A connection whose token was revoked is anonymous again, as if it were new.
+    mutating func findRevoked(_ handler: some RequestHandler) {
+        for connection in connections where !connection.pointee.isAnonymous {
+            guard handler.isAnonymous(connection: connection.pointee.protocolState.number) else { continue }
+            connection.pointee.isAnonymous = true
+            connection.pointee.acceptedAt = clock.monotonic
+            gauges.anonymousCount.add(1, ordering: .relaxed)
+            planDeadlineCheck(at: clock.monotonic + configuration.trialMilliseconds)
+        }
+    }
+
+    /// As `read`, but outside the cross-connection batch, so that an anonymous client can be closed at any time.
+    @inline(never)
+    mutating func readAnonymous(_ connection: Connection.Pointer, handler: some RequestHandler) {
+        let limit = Self.anonymousBytes + (connection.pointee.tls?.session.heldBytes ?? 0)
+        let room = UnsafeMutableRawBufferPointer(rebasing: readBuffer[..<limit])
+        guard let arrived = receive(connection, into: room, handler: handler) else { return }
+        connection.pointee.input.append(UnsafeRawBufferPointer(rebasing: room[..<arrived]))
+        handleWaiting(connection, handler: handler)
+    }
+
+    /// Whether an anonymous client's time is over. It has less of it while others are turned away.
+    mutating func hasOverstayed(_ connection: Connection.Pointer) -> Bool {
+        let isCrowded = gauges.connectionCount.load(ordering: .relaxed) >= unreservedConnections
+        let (short, long) = (configuration.trialMilliseconds, configuration.prefaceTimeoutMilliseconds)
+        let waited = clock.monotonic - min(clock.monotonic, connection.pointee.acceptedAt)
+        if waited >= long || isCrowded && waited >= short { return true }
+        planDeadlineCheck(at: min(clock.monotonic + short, connection.pointee.acceptedAt + long))
+        return false
+    }
+}
