@@ -50,11 +50,12 @@ package final class Node: Sendable {
     let broadcastBytes = Atomic(0)
     /// Of the writes that it is forwarding.
     let forwardedBytes = Atomic(0)
-    /// Of the values that readers wait for.
+    /// Of the readers that wait for a question, and of the values that they wait for.
+    let readerBytes = Atomic(0)
     let awaitedBytes = Atomic(0)
     let underWay = Mutex(Broadcasts())
     /// The questions under way, each with those who wait for the next one.
-    let questions = Mutex<[Question: [Questioner]]>([:])
+    let questions = Mutex<[Question: [Question.Waiter]]>([:])
     /// For writes that are forwarded to another node.
     let stamper: Mutex<VersionStamper>
     private let handlerCount = Atomic<Int>(0)

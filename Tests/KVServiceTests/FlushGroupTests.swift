@@ -2,6 +2,7 @@ import KVCore
 import KVLog
 import KVWire
 import SimulatedDisk
+import Synchronization
 import Testing
 
 @testable import KVService
@@ -110,6 +111,17 @@ import Testing
         )
         server.node.flushLog()
         #expect(server.exchange(set(2)).isEmpty)
+    }
+
+    /// A small request would send the large record in place to all replicas again.
+    @Test(arguments: [0, 8 << 20]) func anOldVersionIsRefusedWhileMuchIsUnderWay(bytes: Int) {
+        #expect(server.exchange(set(1, bytes: 1500)).isEmpty)
+        server.node.flushLog()
+        #expect(server.exchange([]).count == 1)
+        server.node.broadcastBytes.store(bytes, ordering: .relaxed)
+        let old = SetRequest(key: [1], value: [], version: Version(time: 1, writer: 2))
+        let answers = server.exchange(Server.frame(.set, 2, old.encoded())).map(\.header.code)
+        #expect(answers == (bytes == 0 ? [] : [Overload.error.headerCode]))
     }
 
     /// The third record makes the log drop the two before it, and is flushed itself.

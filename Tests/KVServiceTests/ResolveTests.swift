@@ -7,7 +7,7 @@ import Testing
 
 /// Reads at a replica that has to ask the primary.
 @Suite struct ResolveTests {
-    private let server = Server(memoryLimitBytes: 16 << 20)
+    private let server = Server(limits: Limits(maxKeyBytes: 100, maxValueBytes: 2 << 20), memoryLimitBytes: 16 << 20)
     private var key: [UInt8] { server.key() }
 
     /// Stores a value, and makes the node a replica of n2 without a lease.
@@ -17,6 +17,7 @@ import Testing
         publication.redirect.members[0].node = "n2"
         server.node.setPublication(of: 1, publication)
         server.node.table.setReadsUntil(1, 0)
+        _ = server.world.takeTimers()
     }
 
     /// - Returns: the statuses of those that are answered at once.
@@ -31,6 +32,7 @@ import Testing
         let questions = server.world.questions.withLock { exchange(&$0, with: []) }
         try #require(questions.count == 1)
         questions[0](.success(ResolveResponse(record: record([value]))))
+        for timer in server.world.takeTimers() { timer() }
         return try server.exchange([]).map { try (Server.decode($0) as GetResponse).value }
     }
 
@@ -58,13 +60,58 @@ import Testing
         #expect(server.node.questions.withLock { $0.isEmpty })
     }
 
-    /// An eighth of the memory holds four of the values.
+    /// An eighth of the memory holds four of the values: the question's, and three answers.
     @Test func readersOfLargeValuesAreRefusedBeyondALimit() throws {
         try follow(withValueOf: 512 << 10)
         for _ in 0..<2 {
-            #expect(read(times: 10) == Array(repeating: .resourceExhausted, count: 6))
-            #expect(try answer(1).count + answer(2).count == 4)
+            #expect(read(times: 10) == Array(repeating: .resourceExhausted, count: 7))
+            #expect(try answer(1).count + answer(2).count == 3)
         }
+    }
+
+    @Test func readersOfSmallValuesAreRefusedBeyondALimitOfTheirOwn() throws {
+        try follow(withValueOf: 1)
+        server.node.awaitedBytes.store(1 << 30, ordering: .relaxed)
+        #expect(read(times: 2000).isEmpty)
+        #expect(read(times: 100).contains(.resourceExhausted))
+    }
+
+    @Test(arguments: [false, true]) func aFailedQuestionIsRepeatedUnlessItsClientHasLeft(hasLeft: Bool) throws {
+        try follow(withValueOf: 1)
+        #expect(read(times: 1).isEmpty)
+        if hasLeft { server.handler.ended(connection: 1) }
+        server.world.questions.withLock { $0.removeFirst() }(.failure(server.node.notReady(1)))
+        for timer in server.world.takeTimers() { timer() }
+        #expect(server.world.questions.withLock { $0.isEmpty } == hasLeft)
+    }
+
+    @Test func aHastyReaderDoesNotShortenTheQuestion() throws {
+        try follow(withValueOf: 1)
+        server.node.resolve(key, of: 1, for: Reader(deadline: server.world.now + 1, client: nil)) { _ in }
+        #expect(server.world.lastTimeout.load(ordering: .relaxed) == server.node.times.silence)
+    }
+
+    @Test func aValueThatHasGrownIsBookedWhenItComes() throws {
+        try follow(withValueOf: 1)
+        #expect(read(times: 11).isEmpty)
+        _ = try answer(1)
+        let large = ResolveResponse(record: record(.init(repeating: 1, count: 512 << 10)))
+        server.world.questions.withLock { $0.removeFirst() }(.success(large))
+        #expect(read(times: 0) == Array(repeating: .ok, count: 4) + Array(repeating: .resourceExhausted, count: 6))
+        for timer in server.world.takeTimers() { timer() }
+        #expect(server.node.awaitedBytes.load(ordering: .relaxed) == 0)
+    }
+
+    @Test func aReaderOfALargeValueAsksTheNextPrimary() throws {
+        try follow(withValueOf: (1 << 20) + 1)
+        #expect(read(times: 1).isEmpty)
+        let unanswered = server.world.questions.withLock { $0.removeFirst() }
+        var publication = try #require(server.node.publication(of: 1))
+        publication.redirect.number += 1
+        server.node.setPublication(of: 1, publication)
+        for _ in 0..<2 { for timer in server.world.takeTimers() { timer() } }
+        unanswered(.success(ResolveResponse(record: record([1]))))
+        #expect(try answer(2) == [[2]])
     }
 
     @Test func aCopySharesTheValueThatIsUnderWay() throws {

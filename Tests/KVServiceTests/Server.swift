@@ -173,11 +173,13 @@ final class Server {
 /// A world with a registry, a clock that stands, and no other node.
 final class World: Surroundings, LateAnswers {
     private let registry = Mutex(RegistryTable())
+    private let timers = Mutex<[@Sendable () -> Void]>([])
     private let answers = Mutex<[LateAnswer]>([])
 
     typealias Question = @Sendable (Result<ResolveResponse, RPCError>) -> Void
     /// What the node has asked a primary, for a test to answer.
     let questions = Mutex<[Question]>([])
+    let lastTimeout = Atomic<UInt32>(0)
 
     let now: UInt64 = 1_000_000
     let wall: UInt64 = 1_000_000
@@ -191,7 +193,10 @@ final class World: Surroundings, LateAnswers {
         write([RegistryChange(key: "map", expected: current, value: Array(map.json().utf8))])
     }
 
-    func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) {}
+    func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) { timers.withLock { $0.append(body) } }
+
+    /// What was planned since the last call.
+    func takeTimers() -> [@Sendable () -> Void] { timers.withLock { exchange(&$0, with: []) } }
 
     func send<Request: RequestMessage>(
         _ request: Request,
@@ -199,7 +204,10 @@ final class World: Surroundings, LateAnswers {
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        if let completion = completion as? Question { return questions.withLock { $0.append(completion) } }
+        if let completion = completion as? Question {
+            lastTimeout.store(timeoutMilliseconds, ordering: .relaxed)
+            return questions.withLock { $0.append(completion) }
+        }
         completion(.failure(RPCError(.unavailable, "refused", reason: .refused)))
     }
 

@@ -3,76 +3,61 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// What a node asks the primary, or itself as the primary.
-struct Question: Hashable {
-    let shard: Int
-    let view: UInt64
-    let key: [UInt8]
-}
-
-/// Who waits for the answer to a `Question`.
-struct Questioner {
-    /// How long the primary may take, in milliseconds.
-    let patience: UInt64
-    let completion: @Sendable (Node.Resolved) -> Void
-}
-
 /// Finds the newest committed record of a key where this node can't tell by itself (R5).
 extension Node {
     typealias Resolved = Result<Record?, RPCError>
 
     private static let retryMilliseconds: UInt64 = 5
+    /// Heartbeats wait while so much is copied.
+    private static let maxAwaitedBytes = 64 << 20
 
-    /// - Parameters:
-    ///   - valueBytes: the size of the key's value here, by which the answer's is guessed.
-    ///   - deadline: of the steady clock; later nobody waits.
     func resolve(
         _ key: [UInt8],
         of shard: Int,
-        valueBytes: Int = 0,
-        deadline: UInt64,
+        for reader: Reader,
         _ completion: @escaping @Sendable (Resolved) -> Void
     ) {
         guard let view = view(of: shard), !view.members.isEmpty else { return completion(.failure(notReady(shard))) }
-        let left = deadline - min(deadline, surroundings.now)
-        let patience = valueBytes > Self.bulkBytes ? times.bulk : min(times.silence, max(1, left))
-        let questioner = Questioner(patience: patience) { [self] result in
+        let waiter = Question.Waiter(reader: reader) { [self] result in
             guard case .failure(let error) = result, !error.endsRead,
-                surroundings.now + Self.retryMilliseconds < deadline
+                reader.waits(at: surroundings.now + Self.retryMilliseconds)
             else { return completion(result) }
             // The view changes, or its primary is not ready yet.
             surroundings.after(milliseconds: Self.retryMilliseconds) {
-                self.resolve(key, of: shard, valueBytes: valueBytes, deadline: deadline, completion)
+                self.resolve(key, of: shard, for: reader, completion)
             }
         }
         let question = Question(shard: shard, view: view.number, key: key)
         let isFirst = questions.withLock { questions in
-            if questions[question]?.append(questioner) != nil { return false }
+            if questions[question]?.append(waiter) != nil { return false }
             questions[question] = []
             return true
         }
-        if isFirst { ask(question, for: [questioner]) }
+        if isFirst { ask(question, for: [waiter]) }
     }
 
     /// A key has one question under way at most, because each answer copies the value. Those who come meanwhile share
     /// the next one: the answer under way may be older than their requests.
-    private func ask(_ question: Question, for questioners: [Questioner]) {
-        let patience = questioners.reduce(0) { max($0, $1.patience) }
-        askPrimary(question.key, of: question.shard, patience: patience) { [self] result in
+    private func ask(_ question: Question, for waiters: [Question.Waiter]) {
+        let valueBytes = waiters.reduce(0) { max($0, $1.reader.valueBytes) }
+        awaitedBytes.add(valueBytes, ordering: .relaxed)
+        askPrimary(question.key, of: question.shard, isLarge: valueBytes > Self.bulkBytes) { [self] result in
+            awaitedBytes.subtract(valueBytes, ordering: .relaxed)
             let next = questions.withLock { questions in
                 let next = questions.removeValue(forKey: question) ?? []
                 if !next.isEmpty { questions[question] = [] }
                 return next
             }
-            for questioner in questioners { questioner.completion(result) }
-            if !next.isEmpty { ask(question, for: next) }
+            for waiter in waiters { waiter.completion(result) }
+            // Not from here: an answer may come at once, and the stack would grow for as long as readers come.
+            if !next.isEmpty { surroundings.after(milliseconds: 0) { self.ask(question, for: next) } }
         }
     }
 
     private func askPrimary(
         _ key: [UInt8],
         of shard: Int,
-        patience: UInt64,
+        isLarge: Bool,
         _ completion: @escaping @Sendable (Resolved) -> Void
     ) {
         guard let view = view(of: shard), let primary = view.members.first else {
@@ -80,12 +65,35 @@ extension Node {
         }
         if primary.node == name { return resolveAsPrimary(key, of: shard, view: view.number, completion) }
         let request = ResolveRequest(shard: shard, view: view.number, key: key)
-        surroundings.send(request, to: primary.node, timeoutMilliseconds: UInt32(clamping: patience)) { result in
+        // Not a reader's: after a short one the next question would be sent while the primary answers this one.
+        let timeout = isLarge ? times.bulk : times.silence
+        let completion = isLarge ? failing(completion, whenOver: view.number, of: shard) : completion
+        surroundings.send(request, to: primary.node, timeoutMilliseconds: UInt32(timeout)) { result in
             if case .success(let response) = result, let record = response.record {
                 self.commit([StoreRequest.Committed(shard: shard, key: key, version: record.version)])
             }
             completion(result.map(\.record))
         }
+    }
+
+    /// A large value may take longer than a failover: readers do not wait for a primary that is dropped.
+    /// - Returns: what takes the answer, unless the view has changed before.
+    private func failing(
+        _ completion: @escaping @Sendable (Resolved) -> Void,
+        whenOver view: UInt64,
+        of shard: Int
+    ) -> @Sendable (Resolved) -> Void {
+        let isOpen = Mutex(true)
+        @Sendable func end(_ result: Resolved) {
+            if isOpen.withLock({ exchange(&$0, with: false) }) { completion(result) }
+        }
+        @Sendable func watch() {
+            guard isOpen.withLock({ $0 }) else { return }
+            guard self.view(of: shard)?.number == view else { return end(.failure(notReady(shard))) }
+            surroundings.after(milliseconds: times.heartbeat / 4, watch)
+        }
+        watch()
+        return end
     }
 
     /// The primary knows the newest record. Others are told of it before anybody is.
@@ -115,7 +123,8 @@ extension Node {
         if let record, now < table.readsUntil(shard) {
             if let broadcast = broadcast(record, of: shard, end) { self.broadcast([broadcast]) }
         } else {
-            broadcast([Broadcast(shard: shard, record: record, end)])
+            // All have a committed record: they only confirm the view.
+            broadcast([Broadcast(shard: shard, record: record?.isCommitted == true ? nil : record, end)])
         }
     }
 
@@ -148,6 +157,25 @@ extension Node {
             log?.appender.append(key: key, value: nothing, version: tombstone, expiresAt: 0, kind: .deleted)
             return stripe.find(key, hash: hash).map { Record($0, now: now) }
         }
+    }
+
+    // MARK: Memory
+
+    /// Whether there is room for one more reader to wait. Large values keep out only those of other large values.
+    func mayAwait(valueBytes: Int) -> Bool {
+        let limit = min(waitingLimitBytes, Self.maxAwaitedBytes)
+        return readerBytes.load(ordering: .relaxed) < limit
+            && (valueBytes <= Self.smallValueBytes || awaitedBytes.load(ordering: .relaxed) < limit)
+    }
+
+    /// Whether there is room for an answer that was not booked. It stays booked for a moment, so that the answers to
+    /// one question count together.
+    func mayAnswer(bytes: Int) -> Bool {
+        if bytes <= Self.smallValueBytes { return true }
+        guard mayAwait(valueBytes: bytes) else { return false }
+        awaitedBytes.add(bytes, ordering: .relaxed)
+        surroundings.after(milliseconds: 1) { self.awaitedBytes.subtract(bytes, ordering: .relaxed) }
+        return true
     }
 
     func notReady(_ shard: Int) -> RPCError {

@@ -78,25 +78,42 @@ extension NodeHandler {
 
     // MARK: Reads that others have a part in
 
+    /// What a waiting reader takes beside its key and its answer.
+    private static var bytesOfReader: Int { 1024 }
+
     @inline(never)
-    func resolve(_ get: UnsafePointer<GetView>, of shard: Int, valueBytes: Int, _ request: UnsafePointer<RequestFrame>)
-        -> Refusal?
-    {
+    private func resolve(
+        _ get: UnsafePointer<GetView>,
+        of shard: Int,
+        valueBytes: Int,
+        _ request: UnsafePointer<RequestFrame>
+    ) -> Refusal? {
         let (withMetadata, metadataOnly) = (get.pointee.withMetadata, get.pointee.metadataOnly)
+        guard node.mayAwait(valueBytes: valueBytes) else { return .overloaded }
         // Each answer copies the value, also where its reader has left by then.
         let answerBytes = metadataOnly ? 0 : valueBytes
-        let booked = answerBytes > Node.smallValueBytes ? answerBytes : 0
-        if booked > 0 && node.awaitedBytes.load(ordering: .relaxed) >= node.waitingLimitBytes { return .overloaded }
-        node.awaitedBytes.add(booked, ordering: .relaxed)
+        let readerBytes = get.pointee.key.count + Self.bytesOfReader
+        node.awaitedBytes.add(answerBytes, ordering: .relaxed)
+        node.readerBytes.add(readerBytes, ordering: .relaxed)
         progress.pointee.lateBytes += answerBytes
         let address = address(of: request.pointee)
-        let deadline = deadline(of: request, now: node.surroundings.now)
-        node.resolve(Array(get.pointee.key), of: shard, valueBytes: valueBytes, deadline: deadline) { [node] result in
-            defer { node.awaitedBytes.subtract(booked, ordering: .relaxed) }
+        let reader = Reader(
+            deadline: deadline(of: request, now: node.surroundings.now),
+            client: presence(request.pointee.connection),
+            valueBytes: valueBytes
+        )
+        node.resolve(Array(get.pointee.key), of: shard, for: reader) { [node] result in
+            node.awaitedBytes.subtract(answerBytes, ordering: .relaxed)
+            node.readerBytes.subtract(readerBytes, ordering: .relaxed)
             switch result {
             case .failure(let error): address.send(error)
             case .success(let record):
-                address.send(GetResponse(record, withMetadata: withMetadata, metadataOnly: metadataOnly))
+                // The value may have grown meanwhile.
+                let response = GetResponse(record, withMetadata: withMetadata, metadataOnly: metadataOnly)
+                guard response.value.count <= answerBytes || node.mayAnswer(bytes: response.value.count) else {
+                    return address.send(Overload.error)
+                }
+                address.send(response)
             }
         }
         return nil

@@ -2,6 +2,7 @@ import KVCore
 import KVLog
 import KVStorage
 import KVWire
+import Synchronization
 
 /// Decides a write that is not the usual one: it has a condition, is a retry, or meets a newer record (R4).
 extension NodeHandler {
@@ -20,7 +21,7 @@ extension NodeHandler {
         case failed(Version)
         /// The condition fails by a record that others may not have: they are told of it first.
         case unclear
-        /// The answer needs a large record in the log once more, and the disk is behind.
+        /// The answer needs a large record in the log once more, and the disk or a replica is behind.
         case overloaded
     }
 
@@ -58,10 +59,12 @@ extension NodeHandler {
         return cameLater ? .overwritten(pending: pending) : .superseded(greatest, pending: pending)
     }
 
-    /// Small requests must not fill the log's buffer with large records: it would drop those of others.
+    /// Small requests must not fill the log's buffer with large records: it would drop those of others. Nor may they
+    /// send many of them to the replicas again.
     private func mayLogAgain(_ current: RecordView, for mutation: UnsafePointer<MutationView>) -> Bool {
         guard current.value.count > Node.smallValueBytes, isDurable(mutation), let log = node.log else { return true }
-        return !log.records.isBusy
+        let isCrowded = !current.isPending && node.broadcastBytes.load(ordering: .relaxed) > 4 * Node.bulkBytes
+        return !isCrowded && !log.records.isBusy
     }
 
     /// A copy of the record in place, if the write's answer has to wait for it.

@@ -37,10 +37,12 @@ extension NodeHandler {
             guard let record = pending else { return writer.response(request.pointee.requestID, response, to: output) }
             let ordinal = again(mutation, record)
             if isAlone, let ordinal { return node.finish(address(of: request.pointee), response, appender, ordinal) }
-            bring(record, mutation, of: shard, response, ordinal: ordinal, request, now: now)
+            let retrier = presence(request.pointee.connection)
+            bring(record, mutation, of: shard, response, ordinal: ordinal, retrier: retrier, request, now: now)
         case .unclear:
+            guard node.mayForward else { return address(of: request.pointee).send(Overload.error) }
             let write = forwarded(mutation, of: shard, request, now: now)
-            node.resolve(write.request.key, of: shard, deadline: write.deadline) { [node] result in
+            node.resolve(write.request.key, of: shard, for: Reader(write)) { [node] result in
                 switch result {
                 case .failure(let error): write.address.send(error)
                 // It may hold by now.
@@ -68,9 +70,10 @@ extension NodeHandler {
         if isAlone || now < node.table.readsUntil(shard) {
             return writer.response(request.pointee.requestID, response, to: output)
         }
+        guard node.mayForward else { return address(of: request.pointee).send(Overload.error) }
         var write = forwarded(mutation, of: shard, request, now: now)
         write.request.version = version
-        node.resolve(write.request.key, of: shard, deadline: write.deadline) { [node, write] result in
+        node.resolve(write.request.key, of: shard, for: Reader(write)) { [node, write] result in
             switch result {
             case .failure(let error): write.address.send(error)
             case .success(let record) where record?.kind == .live: node.forward(write)
@@ -160,12 +163,14 @@ extension NodeHandler {
         return others?.withFailingDisk.isEmpty ?? true ? nil : .noDisk(shard: shard)
     }
 
+    /// - Parameter retrier: the client, if its request is a retry. That may be much smaller than the record.
     private func bring(
         _ record: Record,
         _ mutation: UnsafePointer<MutationView>,
         of shard: Int,
         _ response: MutationResponse,
         ordinal: UInt64?,
+        retrier: Presence? = nil,
         _ request: UnsafePointer<RequestFrame>,
         now: UInt64
     ) {
@@ -201,7 +206,8 @@ extension NodeHandler {
                     began: now,
                     deadline: deadline,
                     address: address,
-                    isInDoubt: true
+                    isInDoubt: true,
+                    booking: retrier.map { ForwardedWrite.Booking(bytes: record.bytes, of: $0, at: node) }
                 )
             )
         }
@@ -265,7 +271,7 @@ extension NodeHandler {
         )
     }
 
-    private func presence(_ connection: UInt64) -> Presence {
+    func presence(_ connection: UInt64) -> Presence {
         if presences[connection] == nil { presences[connection] = Presence() }
         return presences[connection]!
     }
