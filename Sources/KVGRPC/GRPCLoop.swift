@@ -23,6 +23,8 @@ final class GRPCLoop {
     /// How long an anonymous client may stay where there are too many clients, and how many too many there may be
     /// meanwhile.
     private static let (trialMilliseconds, excessConnections) = (UInt64(1000), 16)
+    /// What a client can make OpenSSL and nghttp2 keep for its connection, by estimate.
+    private static let libraryBytes = 128 << 10
 
     private let configuration: GRPCServer.Configuration
     private let listener: Listener
@@ -195,7 +197,7 @@ final class GRPCLoop {
             let largest = clients.values.max(by: { $0.anonymousBytes ?? 0 < $1.anonymousBytes ?? 0 }),
             largest.anonymousBytes ?? 0 > 0
         { refuse(largest) }
-        while gauges.connectionCount.load(ordering: .relaxed) > configuration.maxConnections,
+        while knowsAnonymous, excess > 0,
             let oldest = oldestAnonymous, clock.milliseconds >= oldest.acceptedAt + Self.trialMilliseconds
         { close(oldest) }
     }
@@ -297,15 +299,28 @@ final class GRPCLoop {
         advance(client)
     }
 
-    /// Whether a new client may come in. At a full port the oldest anonymous client makes room: at once if it is this
-    /// loop's, and within a second if it is another's.
+    /// Whether a new client may come in. Where there are too many, the oldest anonymous client makes room: at once if
+    /// it is this loop's, and within a second if it is another's.
     private func makePlace() -> Bool {
-        let (count, limit) = (gauges.connectionCount.load(ordering: .relaxed), configuration.maxConnections)
-        if count < limit { return true }
-        guard callGuard != nil || configuration.listener.credentials != nil else { return false }
-        let trusted = count - gauges.anonymousCount.load(ordering: .relaxed)
-        guard let oldest = oldestAnonymous else { return trusted < limit && count < limit + Self.excessConnections }
+        let count = gauges.connectionCount.load(ordering: .relaxed)
+        guard knowsAnonymous else { return count < configuration.maxConnections }
+        if excess < 0 { return true }
+        guard let oldest = oldestAnonymous else {
+            let trusted = count - gauges.anonymousCount.load(ordering: .relaxed)
+            return trusted < configuration.maxConnections && excess < Self.excessConnections
+        }
         close(oldest)
         return true
+    }
+
+    private var knowsAnonymous: Bool { callGuard != nil || configuration.listener.credentials != nil }
+
+    /// How many clients there are too many, in all or among the anonymous ones.
+    private var excess: Int {
+        let maxAnonymous = max(configuration.leastAnonymous, configuration.budgetBytes / Self.libraryBytes)
+        return max(
+            gauges.connectionCount.load(ordering: .relaxed) - configuration.maxConnections,
+            gauges.anonymousCount.load(ordering: .relaxed) - maxAnonymous
+        )
     }
 }

@@ -32,6 +32,8 @@ final class HTTP2Connection {
     var outputBytes = 0
     /// The call whose headers are arriving.
     var opening: Call?
+    /// The size of the frames that bring those headers.
+    var headerBlockBytes = 0
     /// Nil = every call is executed.
     let callGuard: (any CallGuard)?
     /// The client speaks no TLS, and has to.

@@ -59,6 +59,17 @@ struct HostileTests {
         try expectItServes(server)
     }
 
+    /// A name that announces 65,000 bytes, and never ends.
+    @Test func aHeaderFieldIsBoundedBeforeItIsWhole() throws {
+        let server = try GRPCTestServer()
+        let client = try HTTP2Probe(server.address)
+        let letters = [UInt8](repeating: 0x61, count: 16_000)
+        client.send(Frame(type: FrameType.headers, stream: 1, payload: [0, 0x7F, 0xE9, 0xFA, 0x03] + letters).bytes)
+        client.send(Frame(type: FrameType.continuation, stream: 1, payload: letters).bytes)
+        while client.receive() != nil {}
+        #expect(client.isAtEnd)
+    }
+
     @Test func messagesAreBounded() throws {
         let server = try GRPCTestServer()
         let client = try HTTP2Probe(server.address)

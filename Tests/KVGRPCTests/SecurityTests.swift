@@ -132,13 +132,18 @@ struct SecurityTests {
         withExtendedLifetime(honest) {}
     }
 
-    @Test func clientsWithoutATokenMakeRoom() throws {
-        let server = try GRPCTestServer(isGuarded: true) { ($0.maxConnections, $0.threadCount) = (2, 1) }
+    /// At the limit of all clients, and at that of the anonymous ones.
+    @Test(arguments: [(2, 512), (100, 1)]) func clientsWithoutATokenMakeRoom(all: Int, least: Int) throws {
+        let server = try GRPCTestServer(isGuarded: true) {
+            ($0.maxConnections, $0.leastAnonymous, $0.budgetBytes, $0.threadCount) = (all, least, 100_000, 1)
+        }
         func status(_ client: HTTP2Probe, _ token: String) -> String? {
             client.answer(to: client.send("/kv.Kv/Get", Self.get, [("authorization", "Bearer \(token)")])).status
         }
-        let (first, anonymous) = (try HTTP2Probe(server.address), try HTTP2Probe(server.address))
-        #expect(status(first, "right") == "0" && status(anonymous, "wrong") == "16")
+        let first = try HTTP2Probe(server.address)
+        #expect(status(first, "right") == "0")
+        let anonymous = try HTTP2Probe(server.address)
+        #expect(status(anonymous, "wrong") == "16")
         #expect(status(try HTTP2Probe(server.address), "right") == "0" && status(first, "right") == "0")
         #expect(status(anonymous, "wrong") == nil)
     }
