@@ -11,8 +11,10 @@ internal import Synchronization
 final class FuzzCluster: Sendable {
     static let nodes = ["n1", "n2", "n3"]
     private static let shardCount = 8
-    /// Beyond what the first minutes bring.
+    /// Beyond what a tenth of the time brings.
     private static let growthMax = 64 << 20
+    /// The buffers and threads of secured servers reach their size only after so long. A shorter tenth allows more.
+    private static let warmUpSeconds = 300.0
 
     let ports: [Int]
     let servers: [Child]
@@ -135,7 +137,10 @@ final class FuzzCluster: Sendable {
         }
         let late = residentBytes
         tally.memory?.late = late
-        if late > (tally.memory?.early ?? late) + Self.growthMax { tally.faults.append("memory grew") }
+        let isCold = token != nil && early.timeIntervalSince(begin) < Self.warmUpSeconds
+        if late > (tally.memory?.early ?? late) + Self.growthMax * (isCold ? 3 : 1) {
+            tally.faults.append("memory grew")
+        }
         return tally
     }
 
