@@ -178,8 +178,8 @@ async def test_a_write_names_its_level_or_that_of_its_client(cluster: FakeCluste
     async with cluster, cluster.client() as client, cluster.client(options=patient(durability="logged")) as logging:
         await client.set("key", "a", durability="durable")
         await client.set("key", "b")
-        await logging.delete("key", durability="memory")
-        await logging.increment("key")
+        await logging.delete("other", durability="memory")
+        await logging.increment("third")
     levels = [request.message.durability for request in cluster.requests(Method.SET, Method.DELETE)]
     assert levels == [kv_pb2.DURABLE, kv_pb2.OF_SERVER, kv_pb2.MEMORY, kv_pb2.LOGGED]
 
