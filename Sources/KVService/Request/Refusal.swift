@@ -24,7 +24,7 @@ enum Refusal {
     case noDisk(shard: Int)
     /// A durable write, while the disk takes none.
     case diskFails
-    /// Too many records are under way to the other replicas.
+    /// Too many records are under way to the other replicas, or too many readers wait for the primary.
     case overloaded
     /// A method for other servers, asked by a connection that has not proved to be one.
     case notPeer
