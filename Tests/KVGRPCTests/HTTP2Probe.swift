@@ -164,6 +164,13 @@ final class HTTP2Probe {
         return (lastStream, headers.bytes + data.bytes)
     }
 
+    /// Drops frames until the server answers a ping. A server books a client's memory and trust after it has sent to
+    /// it, so its gauges then count all that was received before this call.
+    func ping() {
+        send(Frame(type: FrameType.ping, payload: Array(repeating: 1, count: 8)).bytes)
+        while let frame = receive(), frame.type != FrameType.ping {}
+    }
+
     func get(_ key: String) throws -> Answer {
         answer(to: send("/kv.Kv/Get", GetRequest(key: Array(key.utf8)).encoded()))
     }

@@ -115,9 +115,7 @@ struct HostileTests {
         // No room for a single byte of an answer.
         let client = try HTTP2Probe(server.address, settings: [0, 4, 0, 0, 0, 0])
         for _ in 0..<500 { _ = client.send("/kv.Kv/Get", GetRequest(key: Array("big1000000".utf8)).encoded()) }
-        let ping = Frame(type: FrameType.ping, payload: Array(repeating: 1, count: 8))
-        client.send(ping.bytes)
-        while let frame = client.receive(), frame.type != FrameType.ping {}
+        client.ping()
         #expect(server.heldBytes < 4 << 20)
         try expectItServes(server)
     }
@@ -163,6 +161,7 @@ struct HostileTests {
         client.send(Frame(type: FrameType.headers, flags: 4, stream: 1, payload: headers).bytes)
         client.send(Frame(type: FrameType.data, stream: 1, payload: questions).bytes)
         while let frame = client.receive(), frame.type != FrameType.headers {}
+        client.ping()
         try expectItServes(server)
         #expect((100_000..<2 << 20).contains(server.heldBytes))
     }
@@ -179,8 +178,7 @@ struct HostileTests {
         let client = try HTTP2Probe(server.address, settings: [0, 4, 0, 0, 0, 0])
         _ = client.send("/kv.Kv/Get", GetRequest(key: Array("big700000".utf8)).encoded())
         while let frame = client.receive(), frame.type != FrameType.headers {}
-        client.send(Frame(type: FrameType.ping, payload: Array(repeating: 1, count: 8)).bytes)
-        while let frame = client.receive(), frame.type != FrameType.ping {}
+        client.ping()
         #expect(!client.isAtEnd)
         for _ in 0..<2000 where server.heldBytes > 1 << 20 { usleep(5000) }
         #expect(server.heldBytes <= 1 << 20)

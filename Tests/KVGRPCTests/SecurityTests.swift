@@ -125,6 +125,7 @@ struct SecurityTests {
             return client
         }
         let revoked = try client("once")
+        revoked.ping()
         for _ in 0..<30_000 where server.server.gauges.anonymousCount.load(ordering: .relaxed) == 0 { usleep(1000) }
         let honest = try client("right")
         while revoked.receive() != nil {}
