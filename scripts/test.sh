@@ -89,4 +89,9 @@ provide_etcd
 provide_prometheus
 # Short chaos runs among them, and the rules left out that they have to notice.
 # One at a time: tests with deadlines must not wait for a core behind those that compute.
-SHARDKV_CHAOS=1 swift test "${checks[@]}" --no-parallel
+SHARDKV_CHAOS=1 swift test "${checks[@]}" --no-parallel 2>&1 | tee .build/tests.log || {
+    # The last of these lines is the runner's summary.
+    echo "== what failed"
+    grep '^✘' .build/tests.log | cut -c -2000
+    exit 1
+}
