@@ -63,6 +63,29 @@ struct TLSSessionTests {
         #expect(isTaken ? outcome.server == nil : outcome.server?.hasPrefix("its hello is too large") == true)
     }
 
+    /// The client sends its CA's certificate so many times, beside its own.
+    @Test(arguments: [1, 100]) func aClientsCertificatesAreBounded(copies: Int) throws {
+        let long = try TestCertificates(["web"])
+        let own = try String(contentsOfFile: ours.certificate("web"), encoding: .utf8)
+        let authority = try String(contentsOfFile: ours.authority, encoding: .utf8)
+        let chain = own + String(repeating: authority, count: copies)
+        try chain.write(toFile: long.certificate("web"), atomically: true, encoding: .utf8)
+        let files = TLSFiles(certificate: long.certificate("web"), key: ours.key("web"), authorities: ours.authority)
+        let outcome = TLSPair(client: try TLSContext(files, role: .client), server: try server()).shakeHands()
+        #expect(
+            outcome.server == (copies == 1 ? nil : "its certificates are too large (limit 16384 bytes): send fewer")
+        )
+    }
+
+    @Test func theScriptSignsOnlyWithTheKeyOfItsCA() throws {
+        let mixed = try TestCertificates(["web"])
+        try Data(contentsOf: URL(filePath: ours.authority)).write(to: URL(filePath: mixed.authority))
+        let key = try Data(contentsOf: URL(filePath: mixed.key("web")))
+        #expect(throws: (any Error).self) { try mixed.make(["web"]) }
+        let files = try FileManager.default.contentsOfDirectory(atPath: mixed.directory.path)
+        #expect(try Data(contentsOf: URL(filePath: mixed.key("web"))) == key && !files.contains("web.key.new"))
+    }
+
     @Test func keysMayChangeButNotAllTheTime() throws {
         let pair = try TLSPair(client: client(), server: server())
         #expect(pair.shakeHands() == TLSPair.Outcome())

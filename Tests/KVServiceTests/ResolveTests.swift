@@ -85,6 +85,16 @@ import Testing
         #expect(server.world.questions.withLock { $0.isEmpty } == hasLeft)
     }
 
+    /// A primary without a lease asks its replicas before it says that a condition fails.
+    @Test(arguments: [false, true]) func aConditionWaitsOnlyWhileThereIsRoom(isFull: Bool) throws {
+        _ = try server.call(SetRequest(key: key, value: [1]))
+        server.node.table.setReadsUntil(1, 0)
+        server.node.forwardedBytes.store(isFull ? server.node.waitingLimitBytes : 0, ordering: .relaxed)
+        let request = SetRequest(key: key, value: [2], condition: WriteCondition(isAbsent: true))
+        let codes = server.exchange(Server.frame(.set, 1, request.encoded())).map(\.header.code)
+        #expect(codes.contains(Overload.error.headerCode) == isFull)
+    }
+
     @Test func aHastyReaderDoesNotShortenTheQuestion() throws {
         try follow(withValueOf: 1)
         server.node.resolve(key, of: 1, for: Reader(deadline: server.world.now + 1, client: nil)) { _ in }

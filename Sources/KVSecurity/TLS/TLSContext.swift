@@ -41,7 +41,7 @@ package final class TLSContext: Sendable {
     /// The shortest key first, which costs least.
     private static let ciphersuites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
     /// The most bytes of a client's certificates.
-    private static let maxChainBytes = 16 << 10
+    static let maxChainBytes = 16 << 10
 
     package let role: Role
     private let reference: Reference

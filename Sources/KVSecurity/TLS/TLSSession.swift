@@ -172,6 +172,8 @@ package struct TLSSession: ~Copyable {
         case (X509_V_OK, SSL_R_CALLBACK_FAILED):
             let limits = "\(ClientHello.maxBytes) bytes, and \(ClientHello.maxNamesBytes) for names of CAs"
             return TLSError("its hello is too large (limit \(limits)): offer fewer CAs, ciphers and keys")
+        case (X509_V_OK, SSL_R_EXCESSIVE_MESSAGE_SIZE) where SSL_get_state(session) == TLS_ST_SR_CERT:
+            return TLSError("its certificates are too large (limit \(TLSContext.maxChainBytes) bytes): send fewer")
         case (X509_V_OK, SSL_R_WRONG_VERSION_NUMBER), (X509_V_OK, SSL_R_HTTP_REQUEST):
             return .notTLS
         case (X509_V_OK, SSL_R_UNSUPPORTED_PROTOCOL), (X509_V_OK, SSL_R_NO_SHARED_CIPHER):
