@@ -1,5 +1,7 @@
+import Dispatch
 import KVService
 import KVWire
+import Synchronization
 import Testing
 
 @testable import ShardKVCommand
@@ -94,5 +96,30 @@ import Testing
             #"shardkv_request_seconds_sum{method="Get"} 3"#, #"shardkv_request_seconds_count{method="Get"} 4"#,
         ]
         for line in expected { #expect(lines.contains(Substring(line)), "\(line)") }
+    }
+
+    @Test func requestsForMetricsShareReadingsAndDoNotDelayHealth() {
+        let (admin, reading) = (AdminServer(), reading([]))
+        let count = Atomic(0)
+        let (began, mayEnd) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
+        admin.show {
+            if count.add(1, ordering: .relaxed).oldValue == 0 {
+                began.signal()
+                mayEnd.wait()
+            }
+            return reading
+        }
+        let answers = DispatchGroup()
+        for number in 0..<100 {
+            answers.enter()
+            admin.respond(to: "/metrics") { _ in answers.leave() }
+            if number == 0 { began.wait() }
+        }
+        let health = LineCollector()
+        admin.respond(to: "/healthz") { health.append($0.body) }
+        #expect(health.all == ["ok\n"])
+        mayEnd.signal()
+        answers.wait()
+        #expect(count.load(ordering: .relaxed) == 2)
     }
 }

@@ -28,7 +28,9 @@ final class AdminHandler: ChannelInboundHandler {
                 return write(.init(status: .methodNotAllowed, body: "only GET and HEAD\n"), to: request, context)
             }
             let path = String(request.uri.prefix { $0 != "?" })
-            write(admin.response(to: path), to: request, context)
+            let response = context.eventLoop.makePromise(of: AdminServer.Response.self)
+            admin.respond(to: path) { response.succeed($0) }
+            response.futureResult.assumeIsolated().whenSuccess { self.write($0, to: request, context) }
         }
     }
 

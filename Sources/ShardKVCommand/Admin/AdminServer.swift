@@ -1,3 +1,4 @@
+import Dispatch
 import Glibc
 import Logging
 import NIOCore
@@ -23,8 +24,12 @@ final class AdminServer: Sendable {
     /// A thread of its own: the connections to other nodes must not wait for this port.
     private static let eventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
+    /// Reading the node takes long. A flood of such requests must not delay `/healthz`, or a supervisor ends the node.
+    private let reader = DispatchQueue(label: "admin")
+    /// By path: the requests that share the next reading.
+    private let waiting = Mutex<[String: [@Sendable (Response) -> Void]]>([:])
     private let channels = Mutex<[any Channel]>([])
-    private let server = Mutex<NodeServer?>(nil)
+    private let read = Mutex<(@Sendable () -> NodeReading)?>(nil)
 
     /// Binds the address and answers from then on.
     static func start(at address: ListenAddress, logger: Logger) async throws(CommandFailure) -> AdminServer {
@@ -59,15 +64,29 @@ final class AdminServer: Sendable {
         oldest?.close(promise: nil)
     }
 
-    /// From now on the answers tell of this node.
-    func show(_ server: NodeServer) { self.server.withLock { $0 = server } }
+    /// From now on the answers tell of the node that `read` reads.
+    func show(_ read: @escaping @Sendable () -> NodeReading) { self.read.withLock { $0 = read } }
 
-    func response(to path: String) -> Response {
-        if path == "/healthz" { return Response(status: .ok, body: "ok\n") }
+    /// - Parameter completion: is called once, on any thread.
+    func respond(to path: String, _ completion: @escaping @Sendable (Response) -> Void) {
+        if path == "/healthz" { return completion(Response(status: .ok, body: "ok\n")) }
         guard ["/readyz", "/metrics"].contains(path) else {
-            return Response(status: .notFound, body: "there are /healthz, /readyz and /metrics\n")
+            return completion(Response(status: .notFound, body: "there are /healthz, /readyz and /metrics\n"))
         }
-        guard let reading = server.withLock({ $0 })?.reading else {
+        let isFirst = waiting.withLock { waiting in
+            waiting[path, default: []].append(completion)
+            return waiting[path]?.count == 1
+        }
+        guard isFirst else { return }
+        reader.async { [self] in
+            let completions = waiting.withLock { $0.removeValue(forKey: path) ?? [] }
+            let response = reading(for: path)
+            for completion in completions { completion(response) }
+        }
+    }
+
+    private func reading(for path: String) -> Response {
+        guard let reading = read.withLock({ $0 })?() else {
             return Response(status: .serviceUnavailable, body: "the node is starting\n")
         }
         if path == "/metrics" { return Response(status: .ok, body: reading.metrics) }

@@ -174,7 +174,7 @@ struct ServerCommand: AsyncParsableCommand {
             ),
             logger: logger
         )
-        admin?.show(server)
+        admin?.show { server.reading }
         let group = ServiceGroup(
             configuration: .init(
                 services: [.init(service: server, successTerminationBehavior: .gracefullyShutdownGroup)],
