@@ -14,22 +14,13 @@ source "$root/scripts/requirements.sh"
 help_if_asked "$@"
 
 server=(swift build --package-path "$root" -c release --product shardkv)
-arguments=()
-for argument in "$@"; do
-    case $argument in
-    --address-sanitizer)
-        # A build of its own, beside the other one.
-        server+=(--scratch-path "$root/.build-address-sanitizer" --sanitize address)
-        arguments+=(--build AddressSanitizer)
-        # The sanitizer keeps freed memory and the frames of returned functions for a while. By default the frames take
-        # 11 MiB a thread, which fill up over hours and look like growth.
-        export ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=16:max_uar_stack_size_log=16
-        ;;
-    *) arguments+=("$argument") ;;
-    esac
-done
-# shellcheck disable=SC2119
-install_missing
+if [[ " $* " = *" --address-sanitizer "* ]]; then
+    # A build of its own, beside the other one.
+    server+=(--scratch-path "$root/.build-address-sanitizer" --sanitize address)
+    # By default the sanitizer keeps hundreds of MiB in each of the nine servers.
+    export ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=16:max_uar_stack_size_log=16
+fi
+install_missing cc:gcc
 
 driver=(swift build --package-path "$root" -c release --product Fuzz)
 "${driver[@]}" >&2
@@ -37,4 +28,4 @@ if [ -z "${SHARDKV_BINARY:-}" ]; then
     "${server[@]}" >&2
     SHARDKV_BINARY=$("${server[@]}" --show-bin-path)/shardkv
 fi
-exec "$("${driver[@]}" --show-bin-path)/Fuzz" --binary "$SHARDKV_BINARY" "${arguments[@]}"
+exec "$("${driver[@]}" --show-bin-path)/Fuzz" --binary "$SHARDKV_BINARY" "$@"

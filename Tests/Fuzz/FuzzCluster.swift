@@ -11,8 +11,6 @@ internal import Synchronization
 final class FuzzCluster: Sendable {
     static let nodes = ["n1", "n2", "n3"]
     private static let shardCount = 8
-    /// Beyond what a tenth of the time brings.
-    private static let growthMax = 64 << 20
     /// The buffers and threads of secured servers reach their size only after so long. A shorter tenth allows more.
     private static let warmUpSeconds = 300.0
 
@@ -20,14 +18,17 @@ final class FuzzCluster: Sendable {
     let servers: [Child]
     private let seed: UInt64
     private let directory: URL
+    private let heapFiles: [String]
+    private let isSanitized: Bool
     /// What makes a connection one of another server.
     private let identity: ClusterIdentity
     /// The honest client's.
     private let token: AccessToken?
 
     /// - Parameter security: TLS, tokens, tight limits and all ports; nil = none of them.
-    init(binary: String, seed: UInt64, security: FuzzSecurity? = nil) async throws {
+    init(_ binary: FuzzBinary, seed: UInt64, security: FuzzSecurity? = nil) async throws {
         self.seed = seed
+        isSanitized = binary.isSanitized
         token = security?.writer
         directory = FileManager.default.temporaryDirectory.appendingPathComponent("shardkv-fuzz-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
@@ -50,13 +51,18 @@ final class FuzzCluster: Sendable {
         identity = ClusterIdentity(name: "fuzz \(seed)", shardCount: Self.shardCount, secret: "\(seed)")
         let registry = try openRegistry(registryPath)
         _ = try await registry.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
-        servers = try Self.nodes.enumerated().map { [directory] number, node in
+        let library = try FuzzMemory.buildLibrary(in: directory)
+        heapFiles = Self.nodes.map { [directory] in directory.appendingPathComponent("\($0).heap").path }
+        servers = try Self.nodes.enumerated().map { [directory, heapFiles] number, node in
             var options = ["--node", node, "--max-memory", "512MiB", "--registry", registryPath]
             if let security {
                 options += security.options(of: number) + ["--data-dir", directory.appendingPathComponent(node).path]
             }
-            let log = directory.appendingPathComponent("\(node).log")
-            return try Child([binary, "server", "--shardmap", mapFile.path] + options, log: log)
+            return try Child(
+                [binary.path, "server", "--shardmap", mapFile.path] + options,
+                environment: ["LD_PRELOAD": library, "FUZZ_HEAP": heapFiles[number]],
+                log: directory.appendingPathComponent("\(node).log")
+            )
         }
         try fill()
     }
@@ -128,28 +134,19 @@ final class FuzzCluster: Sendable {
         return tally
     }
 
+    /// Compares the second tenth of the time with the last.
     private func watch(from begin: Date, until end: Date) -> FuzzTally {
-        var tally = FuzzTally()
-        let early = begin.addingTimeInterval(end.timeIntervalSince(begin) / 10)
-        while Date() < end {
-            Thread.sleep(forTimeInterval: 0.2)
-            if Date() > early && tally.memory == nil { tally.memory = (residentBytes, 0) }
+        let tenth = end.timeIntervalSince(begin) / 10
+        func memory(inTenth number: Double) -> FuzzMemory {
+            Thread.sleep(until: begin + (number - 1) * tenth)
+            return FuzzMemory.least(of: servers, heapFiles: heapFiles, until: begin + number * tenth)
         }
-        let late = residentBytes
-        tally.memory?.late = late
-        let isCold = token != nil && early.timeIntervalSince(begin) < Self.warmUpSeconds
-        if late > (tally.memory?.early ?? late) + Self.growthMax * (isCold ? 3 : 1) {
-            tally.faults.append("memory grew")
-        }
-        return tally
-    }
-
-    private var residentBytes: Int {
-        servers.reduce(0) { sum, server in
-            let path = "/proc/\(server.identifier)/statm"
-            let pages = (try? String(contentsOfFile: path, encoding: .utf8))?.split(separator: " ").dropFirst().first
-            return sum + (pages.flatMap { Int($0) } ?? 0) * 4096
-        }
+        let (early, late) = (memory(inTenth: 2), memory(inTenth: 10))
+        let isCold = token != nil && tenth < Self.warmUpSeconds
+        return FuzzTally(
+            faults: late.faults(since: early, isCold: isCold, isSanitized: isSanitized),
+            memory: (early, late)
+        )
     }
 
     /// What has become of the servers and of the honest client's values.
@@ -168,6 +165,13 @@ final class FuzzCluster: Sendable {
         guard haveSurvived else { return print("the servers' logs are in \(directory.path)") }
         try? FileManager.default.removeItem(at: directory)
     }
+}
+
+/// The shardkv that is tested.
+struct FuzzBinary {
+    let path: String
+    /// It was built with AddressSanitizer.
+    let isSanitized: Bool
 }
 
 /// A value that no attack may change, and that only a client with the permission may see.

@@ -24,15 +24,16 @@ struct FuzzCommand: AsyncParsableCommand {
     @Option(help: "Where the report goes; it is printed too.")
     var report: String?
 
-    @Option(help: "What the report says of the binary.")
-    var build = "release"
+    @Flag(help: "That shardkv was built with AddressSanitizer.")
+    var addressSanitizer = false
 
     func run() async throws {
         let methods = Method.all
-        let clients = try await FuzzCluster(binary: binary, seed: seed)
+        let binary = FuzzBinary(path: binary, isSanitized: addressSanitizer)
+        let clients = try await FuzzCluster(binary, seed: seed)
         defer { clients.end() }
         let security = try FuzzSecurity()
-        let secured = try await FuzzCluster(binary: binary, seed: seed, security: security)
+        let secured = try await FuzzCluster(binary, seed: seed, security: security)
         defer { secured.end() }
         let end = Date(timeIntervalSinceNow: seconds)
         let ofVisitors = Crowd(at: secured, security).visit(until: end)
@@ -47,7 +48,7 @@ struct FuzzCommand: AsyncParsableCommand {
         var round: UInt64 = 0
         while Date() < end {
             round += 1
-            let cluster = try await FuzzCluster(binary: binary, seed: seed &+ round)
+            let cluster = try await FuzzCluster(binary, seed: seed &+ round)
             defer { cluster.end() }
             ofAll += cluster.attack(
                 methods.map(\.method),
@@ -61,7 +62,7 @@ struct FuzzCommand: AsyncParsableCommand {
         let summary = FuzzReport(
             seed: seed,
             seconds: seconds,
-            build: build,
+            isSanitized: addressSanitizer,
             ofClients: ofClients.wait() + clients.inspect(),
             ofAll: ofAll,
             ofVisitors: ofVisitors.wait() + secured.inspect()

@@ -10,8 +10,8 @@ struct FuzzTally: Sendable {
     var visitors: [String: Int] = [:]
     /// What must not happen.
     var faults: [String] = []
-    /// Resident bytes of all servers after a tenth of the time, and at the end.
-    var memory: (early: Int, late: Int)?
+    /// In the second tenth of the time, and in the last.
+    var memory: (early: FuzzMemory, late: FuzzMemory)?
 
     static func + (left: FuzzTally, right: FuzzTally) -> FuzzTally {
         var sum = left
@@ -31,7 +31,7 @@ struct FuzzTally: Sendable {
 struct FuzzReport {
     let seed: UInt64
     let seconds: Double
-    let build: String
+    let isSanitized: Bool
     let ofClients: FuzzTally
     let ofAll: FuzzTally
     let ofVisitors: FuzzTally
@@ -39,15 +39,20 @@ struct FuzzReport {
     private var tallies: [FuzzTally] { [ofClients, ofAll, ofVisitors] }
     var faults: [String] { tallies.flatMap(\.faults) }
 
+    private var command: String {
+        "scripts/fuzz.sh --seconds \(Int(seconds)) --seed \(seed)" + (isSanitized ? " --address-sanitizer" : "")
+    }
+
     /// Markdown.
     var text: String {
         """
         # Requests that no client would send
 
-        `scripts/fuzz.sh --seconds \(Int(seconds)) --seed \(seed)`, \(build) build, \(Date().formatted(.iso8601)).
+        `\(command)`, \(Date().formatted(.iso8601)).
         Three clusters of three servers run side by side. One gets requests to the methods of clients. One gets requests
         to all methods, and begins anew each minute. One has TLS, tokens, disks and tight limits, and gets visitors at
-        all its ports who stall, garble and vanish.
+        all its ports who stall, garble and vanish. Memory is the least that a cluster held in the second tenth of the
+        time, and in the last.
 
         | | methods of clients | all methods | visitors |
         |---|---|---|---|
@@ -55,7 +60,8 @@ struct FuzzReport {
         \(row("by status") { Self.list($0.answers) })
         \(row("visitors") { Self.list($0.visitors) })
         \(row("connections that the servers ended") { "\($0.endedConnections)" })
-        \(row("memory of the servers after a tenth of the time, and at the end", Self.memory))
+        \(row("heap in use") { Self.memory(\.heap, of: $0) })
+        \(row("resident memory" + (isSanitized ? ", not judged" : "")) { Self.memory(\.resident, of: $0) })
         \(row("faults") { Self.list($0.faults) })
 
         """
@@ -65,8 +71,8 @@ struct FuzzReport {
         "| \(title) | \(tallies.map(cell).joined(separator: " | ")) |"
     }
 
-    private static func memory(of tally: FuzzTally) -> String {
-        tally.memory.map { "\($0.early >> 20) MiB, \($0.late >> 20) MiB" } ?? ""
+    private static func memory(_ bytes: (FuzzMemory) -> Int, of tally: FuzzTally) -> String {
+        tally.memory.map { "\(bytes($0.early) >> 20) MiB, \(bytes($0.late) >> 20) MiB" } ?? ""
     }
 
     private static func list(_ answers: [String: Int]) -> String {
