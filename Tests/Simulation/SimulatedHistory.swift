@@ -1,6 +1,7 @@
 internal import KVCore
 package import KVHistory
 internal import KVService
+internal import KVLog
 internal import KVSharding
 internal import KVWire
 
@@ -85,6 +86,8 @@ package struct SimulatedHistory: Sendable {
     ) {
         let lease = scenario.leaseMilliseconds
         let healedAt = cluster.now
+        // A node tries a full disk every 5 s, whatever the lease is.
+        _ = cluster.run(atMost: 5500) { cluster.processes.values.allSatisfy { $0.log?.state.reason == nil } }
         cluster.run(milliseconds: 10 * lease)
         load.stop()
         // A call that began under faults may still fail.
