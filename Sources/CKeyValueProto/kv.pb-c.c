@@ -4595,7 +4595,7 @@ const ProtobufCMessageDescriptor kv__store_response__descriptor =
   (ProtobufCMessageInit) kv__store_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__resolve_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor kv__resolve_request__field_descriptors[4] =
 {
   {
     "shard",
@@ -4633,16 +4633,29 @@ static const ProtobufCFieldDescriptor kv__resolve_request__field_descriptors[3] 
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "max_value_bytes",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ResolveRequest, max_value_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__resolve_request__field_indices_by_name[] = {
   2,   /* field[2] = key */
+  3,   /* field[3] = max_value_bytes */
   0,   /* field[0] = shard */
   1,   /* field[1] = view */
 };
 static const ProtobufCIntRange kv__resolve_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__resolve_request__descriptor =
 {
@@ -4652,14 +4665,14 @@ const ProtobufCMessageDescriptor kv__resolve_request__descriptor =
   "Kv__ResolveRequest",
   "kv",
   sizeof(Kv__ResolveRequest),
-  3,
+  4,
   kv__resolve_request__field_descriptors,
   kv__resolve_request__field_indices_by_name,
   1,  kv__resolve_request__number_ranges,
   (ProtobufCMessageInit) kv__resolve_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__resolve_response__field_descriptors[1] =
+static const ProtobufCFieldDescriptor kv__resolve_response__field_descriptors[2] =
 {
   {
     "record",
@@ -4673,14 +4686,27 @@ static const ProtobufCFieldDescriptor kv__resolve_response__field_descriptors[1]
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "omitted_bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ResolveResponse, omitted_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__resolve_response__field_indices_by_name[] = {
+  1,   /* field[1] = omitted_bytes */
   0,   /* field[0] = record */
 };
 static const ProtobufCIntRange kv__resolve_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor kv__resolve_response__descriptor =
 {
@@ -4690,7 +4716,7 @@ const ProtobufCMessageDescriptor kv__resolve_response__descriptor =
   "Kv__ResolveResponse",
   "kv",
   sizeof(Kv__ResolveResponse),
-  1,
+  2,
   kv__resolve_response__field_descriptors,
   kv__resolve_response__field_indices_by_name,
   1,  kv__resolve_response__number_ranges,

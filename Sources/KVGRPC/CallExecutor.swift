@@ -5,8 +5,8 @@ internal import KVWire
 final class CallExecutor {
     /// Where a batch of answers ends, and what a connection's calls may have to send before others of it are executed.
     static let outputLimit = 256 << 10
-    /// After this time, in milliseconds, a Get whose primary has failed to answer goes the way of all others, which is
-    /// to ask the next node.
+    /// After this time, in milliseconds, a Get that waits for another node goes the way of all others, which is to ask
+    /// the next one.
     private static let patience: UInt64 = 250
 
     /// How long a routed call is tried at most, in milliseconds (proto/PROTOCOL.md).

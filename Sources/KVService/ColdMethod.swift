@@ -79,7 +79,7 @@ struct ColdMethod: Sendable {
             return nil
         },
         "kv.Peer.Resolve": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
-            handler.resolve(try ResolveRequest(decoding: frame.payload), handler.address(of: frame))
+            handler.resolve(try ResolveRequest(decoding: frame.payload), in: frame)
             return nil
         },
         "kv.Peer.Gather": unary(.medium) { (handler, request: GatherRequest, now) throws(RPCError) in

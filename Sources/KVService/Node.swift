@@ -49,13 +49,17 @@ package final class Node: Sendable {
     /// What is on its way to other replicas.
     let broadcastBytes = Atomic(0)
     /// Of the writes that it is forwarding.
-    let forwardedBytes = Atomic(0)
-    /// Of the readers that wait for a question, and of the values that they wait for.
-    let readerBytes = Atomic(0)
-    let awaitedBytes = Atomic(0)
+    let forwardedWrites = Account()
+    /// Of the questions under way and their readers, and of the values that they wait for.
+    let waiters = Account()
+    let awaitedValues = Account()
     let underWay = Mutex(Broadcasts())
-    /// The questions under way, each with those who wait for the next one.
-    let questions = Mutex<[Question: [Question.Waiter]]>([:])
+    /// The questions under way.
+    let questions = Mutex<[Question: Question.Waiters]>([:])
+    /// The forwarded writes that wait for a primary's answer, by their numbers.
+    let attempts = Mutex<[ForwardedWrite.Route: [UInt64: ForwardedWrite.Attempt]]>([:])
+    /// Numbers the readers and the attempts.
+    let waitCount = Atomic<UInt64>(0)
     /// For writes that are forwarded to another node.
     let stamper: Mutex<VersionStamper>
     private let handlerCount = Atomic<Int>(0)

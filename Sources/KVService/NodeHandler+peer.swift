@@ -150,14 +150,24 @@ extension NodeHandler {
     }
 
     /// Answered later, as a rule.
-    func resolve(_ request: ResolveRequest, _ address: ReplyAddress) {
+    func resolve(_ request: ResolveRequest, in frame: RequestFrame) {
+        let address = address(of: frame)
         guard node.isShard(request.shard) else {
             return address.send(RPCError(.invalidArgument, "there is no shard \(request.shard)"))
         }
-        node.resolveAsPrimary(request.key, of: request.shard, view: request.view) { result in
-            switch result {
-            case .success(let record): address.send(ResolveResponse(record: record))
-            case .failure(let error): address.send(error)
+        // Its sender would take a value that is left out for an empty one.
+        guard request.maxValueBytes > 0 else { return address.send(node.notReady(request.shard)) }
+        let reader = Reader(
+            deadline: withUnsafePointer(to: frame) { deadline(of: $0, now: node.surroundings.now) },
+            client: presence(frame.connection),
+            valueBytes: request.maxValueBytes
+        )
+        let question = Question(shard: request.shard, view: request.view, primary: node.name, key: request.key)
+        node.wait(for: question, reader) { [node] answer in
+            switch answer {
+            case .success(let response): address.send(response.limited(toValueBytes: request.maxValueBytes))
+            // Also for want of room: the other node has room for its readers, and asks again.
+            case .failure: address.send(node.notReady(request.shard))
             }
         }
     }

@@ -158,7 +158,7 @@ struct AccessTests {
         #expect(message(.certificate(["web"]), .get) == nil)
         let token = AccessToken.random()
         let refusal = try #require(message(.token(token.digest), .get))
-        #expect(refusal.hasSuffix("n1 does not know the token: it may have been replaced"))
+        #expect(refusal.hasSuffix("n1 does not know the token: it is revoked, or not yet in --tokens"))
         #expect(!refusal.contains(token.text) && !refusal.contains(token.digest.description))
     }
 

@@ -71,7 +71,8 @@ import Testing
 
     @Test func readersOfSmallValuesAreRefusedBeyondALimitOfTheirOwn() throws {
         try follow(withValueOf: 1)
-        server.node.awaitedBytes.store(1 << 30, ordering: .relaxed)
+        let booking = server.node.awaitedValues.book(1 << 30)
+        defer { withExtendedLifetime(booking) {} }
         #expect(read(times: 2000).isEmpty)
         #expect(read(times: 100).contains(.resourceExhausted))
     }
@@ -89,7 +90,8 @@ import Testing
     @Test(arguments: [false, true]) func aConditionWaitsOnlyWhileThereIsRoom(isFull: Bool) throws {
         _ = try server.call(SetRequest(key: key, value: [1]))
         server.node.table.setReadsUntil(1, 0)
-        server.node.forwardedBytes.store(isFull ? server.node.waitingLimitBytes : 0, ordering: .relaxed)
+        let booking = server.node.forwardedWrites.book(isFull ? server.node.waitingLimitBytes : 0)
+        defer { withExtendedLifetime(booking) {} }
         let request = SetRequest(key: key, value: [2], condition: WriteCondition(isAbsent: true))
         let codes = server.exchange(Server.frame(.set, 1, request.encoded())).map(\.header.code)
         #expect(codes.contains(Overload.error.headerCode) == isFull)
@@ -101,15 +103,116 @@ import Testing
         #expect(server.world.lastTimeout.load(ordering: .relaxed) == server.node.times.silence)
     }
 
-    @Test func aValueThatHasGrownIsBookedWhenItComes() throws {
+    /// As at a replica that joins, and has no record yet.
+    @Test(arguments: [false, true]) func aValueThatIsLargerThanExpectedIsBookedFirst(isSent: Bool) throws {
         try follow(withValueOf: 1)
         #expect(read(times: 11).isEmpty)
         _ = try answer(1)
-        let large = ResolveResponse(record: record(.init(repeating: 1, count: 512 << 10)))
-        server.world.questions.withLock { $0.removeFirst() }(.success(large))
-        #expect(read(times: 0) == Array(repeating: .ok, count: 4) + Array(repeating: .resourceExhausted, count: 6))
-        for timer in server.world.takeTimers() { timer() }
-        #expect(server.node.awaitedBytes.load(ordering: .relaxed) == 0)
+        #expect(server.world.lastRequest.withLock { $0?.maxValueBytes } == Node.smallValueBytes)
+        let whole = ResolveResponse(record: record(.init(repeating: 1, count: 400 << 10)))
+        server.world.questions.withLock { $0.removeFirst() }(.success(isSent ? whole : whole.limited(toValueBytes: 1)))
+        #expect(read(times: 0) == Array(repeating: .resourceExhausted, count: 6))
+        #expect(server.world.lastRequest.withLock { $0?.maxValueBytes } == 500 << 10)
+        #expect(try answer(2).count + answer(3).count == 4)
+        #expect(server.node.awaitedValues.bytes == 0 && server.node.waiters.bytes == 0)
+    }
+
+    @Test func aValueThatIsLeftOutIsNeverTakenForAnEmptyOne() throws {
+        try follow(withValueOf: 5000)
+        #expect(read(times: 1).isEmpty)
+        let response = ResolveResponse(record: record([]), omittedBytes: 4000)
+        server.world.questions.withLock { $0.removeFirst() }(.success(response))
+        #expect(try answer(2) == [[2]])
+    }
+
+    /// The question and its reader have filled the room.
+    @Test func aReaderThatAsksAgainHasItsOwnRoom() throws {
+        try follow(withValueOf: 1 << 20)
+        #expect(read(times: 1).isEmpty)
+        let response = ResolveResponse(record: record([]), omittedBytes: (1 << 20) + 1)
+        server.world.questions.withLock { $0.removeFirst() }(.success(response))
+        #expect(try answer(2) == [[2]])
+    }
+
+    @Test func aPrimaryWithoutRoomIsAskedAgain() throws {
+        let booking = server.node.waiters.book(1 << 30)
+        let request = ResolveRequest(shard: 1, view: server.node.table.view(of: 1), key: key, maxValueBytes: 1)
+        server.handler.peers.insert(1)
+        #expect(throws: server.node.notReady(1)) { try server.call(request) }
+        withExtendedLifetime(booking) {}
+    }
+
+    @Test func whoNeedsNoValueAsksForNone() throws {
+        try follow(withValueOf: 512 << 10)
+        #expect(server.exchange(Server.frame(.get, 1, GetRequest(key: key, metadataOnly: true).encoded())).isEmpty)
+        #expect(server.world.lastRequest.withLock { $0?.maxValueBytes } == Node.smallValueBytes)
+        let response = ResolveResponse(record: record([]), omittedBytes: 512 << 10)
+        server.world.questions.withLock { $0.removeFirst() }(.success(response))
+        #expect(read(times: 0) == [.ok])
+    }
+
+    @Test(arguments: [1999, 2000]) func thePrimaryLeavesOutWhatWasNotBooked(limit: Int) throws {
+        _ = try server.call(SetRequest(key: key, value: .init(repeating: 1, count: 2000)))
+        let response = try ask(maxValueBytes: limit).get()
+        #expect((response.record?.value.count, response.omittedBytes) == (limit == 2000 ? (2000, 0) : (0, 2000)))
+    }
+
+    /// What the node answers as the primary.
+    private func ask(maxValueBytes: Int) throws -> Question.Answer {
+        let question = Question(shard: 1, view: server.node.table.view(of: 1), primary: "n1", key: key)
+        let found = Mutex<Question.Answer?>(nil)
+        server.node.wait(for: question, Reader(deadline: .max, client: nil, valueBytes: maxValueBytes)) { answer in
+            found.withLock { $0 = answer }
+        }
+        return try #require(found.withLock { $0 })
+    }
+
+    /// The question stays booked, because its answer may yet come.
+    @Test func readersThatHaveLeftAreDismissedWhileTheQuestionGoesOn() throws {
+        try follow(withValueOf: 512 << 10)
+        #expect(read(times: 3).isEmpty)
+        server.node.dismissReaders()
+        #expect(read(times: 0).isEmpty)
+        server.handler.ended(connection: 1)
+        server.node.dismissReaders()
+        #expect(read(times: 0) == [.unavailable, .unavailable, .unavailable])
+        #expect(server.node.awaitedValues.bytes == 512 << 10)
+        #expect(try answer(1).isEmpty)
+        #expect(server.node.awaitedValues.bytes == 0 && server.node.questions.withLock { $0.isEmpty })
+    }
+
+    @Test func aForwardedWriteGoesOnToTheNextPrimary() throws {
+        try follow(withValueOf: 1)
+        let address = server.handler.address(
+            of: RequestFrame(
+                method: .set,
+                requestID: 1,
+                timeoutMilliseconds: 0,
+                payload: .init(start: nil, count: 0),
+                connection: 1
+            )
+        )
+        let request = SetRequest(key: key, value: [2], version: Version(time: 9, writer: 2))
+        server.node.forward(
+            ForwardedWrite(
+                shard: 1,
+                request: request,
+                isDelete: false,
+                expiresAt: 0,
+                began: 0,
+                deadline: server.world.now + 9000,
+                address: address
+            )
+        )
+        for primary in ["n2", "n3"] {
+            var publication = try #require(server.node.publication(of: 1))
+            publication.redirect.members[0].node = primary
+            server.node.setPublication(of: 1, publication)
+            server.world.elapsed.add(server.node.times.silence, ordering: .relaxed)
+            server.node.endAttemptsAtOldPrimaries()
+            for timer in server.world.takeTimers() { timer() }
+        }
+        #expect(server.world.forwardedTo.withLock { $0 } == ["n2", "n3"])
     }
 
     @Test func aReaderOfALargeValueAsksTheNextPrimary() throws {
@@ -119,7 +222,8 @@ import Testing
         var publication = try #require(server.node.publication(of: 1))
         publication.redirect.number += 1
         server.node.setPublication(of: 1, publication)
-        for _ in 0..<2 { for timer in server.world.takeTimers() { timer() } }
+        server.node.dismissReaders()
+        for timer in server.world.takeTimers() { timer() }
         unanswered(.success(ResolveResponse(record: record([1]))))
         #expect(try answer(2) == [[2]])
     }
@@ -128,11 +232,7 @@ import Testing
         let sent = record(.init(repeating: 1, count: 2000))
         _ = try server.call(SetRequest(key: key, value: sent.value, version: sent.version))
         _ = server.node.broadcast(sent, of: 1) { _ in }
-        let found = Mutex<KVWire.Record?>(nil)
-        server.node.resolveAsPrimary(key, of: 1, view: server.node.table.view(of: 1)) { result in
-            found.withLock { $0 = try? result.get() }
-        }
-        let value = try #require(found.withLock { $0?.value })
+        let value = try #require(try ask(maxValueBytes: 2000).get().record?.value)
         #expect(
             value.withUnsafeBytes { Int(bitPattern: $0.baseAddress) }
                 == sent.value.withUnsafeBytes { Int(bitPattern: $0.baseAddress) }

@@ -179,9 +179,15 @@ final class World: Surroundings, LateAnswers {
     typealias Question = @Sendable (Result<ResolveResponse, RPCError>) -> Void
     /// What the node has asked a primary, for a test to answer.
     let questions = Mutex<[Question]>([])
+    let lastRequest = Mutex<ResolveRequest?>(nil)
+    /// The nodes to which it has forwarded a Set; none answers.
+    let forwardedTo = Mutex<[String]>([])
     let lastTimeout = Atomic<UInt32>(0)
 
-    let now: UInt64 = 1_000_000
+    /// By how much a test has advanced the steady clock.
+    let elapsed = Atomic<UInt64>(0)
+
+    var now: UInt64 { 1_000_000 + elapsed.load(ordering: .relaxed) }
     let wall: UInt64 = 1_000_000
 
     var entries: [RegistryEntry] { registry.withLock { $0.entries(since: 0) } }
@@ -205,9 +211,11 @@ final class World: Surroundings, LateAnswers {
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
         if let completion = completion as? Question {
+            lastRequest.withLock { $0 = request as? ResolveRequest }
             lastTimeout.store(timeoutMilliseconds, ordering: .relaxed)
             return questions.withLock { $0.append(completion) }
         }
+        if request is SetRequest { return forwardedTo.withLock { $0.append(node) } }
         completion(.failure(RPCError(.unavailable, "refused", reason: .refused)))
     }
 

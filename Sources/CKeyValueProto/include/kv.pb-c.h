@@ -854,10 +854,14 @@ struct  Kv__ResolveRequest
   int32_t shard;
   uint64_t view;
   ProtobufCBinaryData key;
+  /*
+   * A larger value is left out. At least 1.
+   */
+  uint32_t max_value_bytes;
 };
 #define KV__RESOLVE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__resolve_request__descriptor) \
-    , 0, 0, {0,NULL} }
+    , 0, 0, {0,NULL}, 0 }
 
 
 struct  Kv__ResolveResponse
@@ -867,10 +871,14 @@ struct  Kv__ResolveResponse
    * Missing = the key has no record.
    */
   Kv__Record *record;
+  /*
+   * The size of the record's value if it is left out; otherwise 0.
+   */
+  uint32_t omitted_bytes;
 };
 #define KV__RESOLVE_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__resolve_response__descriptor) \
-    , NULL }
+    , NULL, 0 }
 
 
 /*

@@ -50,7 +50,10 @@ struct Caller {
             let advice = "commands take it from --token-file or SHARDKV_TOKEN"
             return RPCError(.unauthenticated, "\(what), and the client has sent no token: \(advice)")
         case .token:
-            return RPCError(.unauthenticated, "\(what), and \(node) does not know the token: it may have been replaced")
+            return RPCError(
+                .unauthenticated,
+                "\(what), and \(node) does not know the token: it is revoked, or not yet in --tokens"
+            )
         case .certificate(let names):
             let names = names.joined(separator: ", ")
             return RPCError(

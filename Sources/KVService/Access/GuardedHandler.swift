@@ -132,7 +132,10 @@ package final class GuardedHandler: RequestHandler {
         callers[connection] = caller
         noteOperator(connection)
         if !caller.isKnown {
-            throw RPCError(.unauthenticated, "\(handler.node.name) does not know the token: it may have been replaced")
+            throw RPCError(
+                .unauthenticated,
+                "\(handler.node.name) does not know the token: it is revoked, or not yet in --tokens"
+            )
         }
     }
 

@@ -14,6 +14,16 @@ struct ForwardedWrite: Sendable {
         case clientWithView
     }
 
+    struct Route: Hashable {
+        let shard: Int
+        let primary: String
+    }
+
+    struct Attempt {
+        let write: ForwardedWrite
+        let sentAt: UInt64
+    }
+
     let shard: Int
     var request: SetRequest
     /// A Delete has no value, but has its own method.
@@ -28,24 +38,9 @@ struct ForwardedWrite: Sendable {
     /// An attempt may have been executed.
     var isInDoubt = false
     var author = Author.client
-    var booking: Booking?
-
-    /// Counts a write's memory for as long as any attempt holds it, also after its client has left.
-    final class Booking: Sendable {
-        let client: Presence
-        private let bytes: Int
-        private let node: Node
-
-        init(bytes: Int, of client: Presence, at node: Node) {
-            self.client = client
-            self.node = node
-            // With its closures and its place in a connection.
-            self.bytes = bytes + 512
-            node.forwardedBytes.add(self.bytes, ordering: .relaxed)
-        }
-
-        deinit { node.forwardedBytes.subtract(bytes, ordering: .relaxed) }
-    }
+    var client: Presence?
+    /// Nil = it is counted elsewhere.
+    var booking: Account.Booking?
 }
 
 /// Whether a client's connection has ended, for other threads.
@@ -57,14 +52,17 @@ extension Node {
     private static let retryMilliseconds: UInt64 = 10
 
     /// The writes that it is forwarding leave room for another one.
-    var mayForward: Bool { forwardedBytes.load(ordering: .relaxed) < waitingLimitBytes }
+    var mayForward: Bool { forwardedWrites.bytes < waitingLimitBytes }
+
+    /// Counts a write with its closures and its place in a connection.
+    func bookForwarded(bytes: Int) -> Account.Booking { forwardedWrites.book(bytes + 512) }
 
     /// What forwarded writes may hold while they wait for the primary, and likewise reads.
     var waitingLimitBytes: Int { pool.limitBytes == 0 ? 256 << 20 : max(1 << 20, pool.limitBytes / 8) }
 
     /// Follows the rules for a simple client (docs/replication.md): the same stamp as long as an attempt is in doubt.
     func forward(_ write: ForwardedWrite) {
-        if write.booking?.client.hasLeft.load(ordering: .relaxed) == true { return giveUp(write, "its client left") }
+        if write.client?.hasLeft.load(ordering: .relaxed) == true { return giveUp(write, "its client left") }
         let now = surroundings.now
         guard now < write.deadline else { return giveUp(write, "the shard's primary did not answer in time") }
         guard let view = view(of: write.shard), view.number > 0, let primary = view.members.first else {
@@ -77,7 +75,10 @@ extension Node {
             write.request.ttlMilliseconds = TimeToLive.remainingMilliseconds(deadline: write.expiresAt, now: now)
         }
         let timeout = UInt32(clamping: write.deadline - now)
-        let sent = write
+        let route = ForwardedWrite.Route(shard: write.shard, primary: primary.node)
+        let number = waitCount.add(1, ordering: .relaxed).newValue
+        attempts.withLock { $0[route, default: [:]][number] = .init(write: write, sentAt: now) }
+        @Sendable func completion(_ result: Result<MutationResponse, RPCError>) { end(number, on: route, result) }
         if write.isDelete {
             var request = DeleteRequest(
                 key: write.request.key,
@@ -87,12 +88,30 @@ extension Node {
             )
             request.durability = write.request.durability
             request.inDoubtMilliseconds = write.request.inDoubtMilliseconds
-            surroundings.send(request, to: primary.node, timeoutMilliseconds: timeout) { self.forwarded(sent, $0) }
+            surroundings.send(request, to: primary.node, timeoutMilliseconds: timeout, completion)
         } else {
-            surroundings.send(write.request, to: primary.node, timeoutMilliseconds: timeout) {
-                self.forwarded(sent, $0)
-            }
+            surroundings.send(write.request, to: primary.node, timeoutMilliseconds: timeout, completion)
         }
+    }
+
+    /// A write does not wait for a primary that has been replaced, unless that one answers soon.
+    func endAttemptsAtOldPrimaries() {
+        let now = surroundings.now
+        let overdue = attempts.withLock { attempts in
+            attempts = attempts.filter { !$0.value.isEmpty }
+            return attempts.filter { view(of: $0.key.shard)?.members.first?.node != $0.key.primary }
+                .flatMap { route, attempts in
+                    attempts.filter { now >= $0.value.sentAt + times.silence }.map { (number: $0.key, route: route) }
+                }
+        }
+        for (number, route) in overdue.sorted(by: { $0.number < $1.number }) {
+            end(number, on: route, .failure(RPCError(.unavailable, "the primary was replaced", reason: .indeterminate)))
+        }
+    }
+
+    private func end(_ number: UInt64, on route: ForwardedWrite.Route, _ result: Result<MutationResponse, RPCError>) {
+        guard let attempt = attempts.withLock({ $0[route]?.removeValue(forKey: number) }) else { return }
+        forwarded(attempt.write, result)
     }
 
     private func forwardLater(_ write: ForwardedWrite) {

@@ -21,6 +21,8 @@ extension Node {
     /// Lets time pass; expected about every 50 ms.
     package func tick() {
         step(.tick)
+        dismissReaders()
+        endAttemptsAtOldPrimaries()
         log?.noteClocks(now: surroundings.now, wall: surroundings.wall)
         othersUnflushed.store(replication.withLock { $0.longestUnflushed }, ordering: .relaxed)
     }

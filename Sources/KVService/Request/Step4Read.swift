@@ -78,9 +78,6 @@ extension NodeHandler {
 
     // MARK: Reads that others have a part in
 
-    /// What a waiting reader takes beside its key and its answer.
-    private static var bytesOfReader: Int { 1024 }
-
     @inline(never)
     private func resolve(
         _ get: UnsafePointer<GetView>,
@@ -89,31 +86,19 @@ extension NodeHandler {
         _ request: UnsafePointer<RequestFrame>
     ) -> Refusal? {
         let (withMetadata, metadataOnly) = (get.pointee.withMetadata, get.pointee.metadataOnly)
-        guard node.mayAwait(valueBytes: valueBytes) else { return .overloaded }
-        // Each answer copies the value, also where its reader has left by then.
-        let answerBytes = metadataOnly ? 0 : valueBytes
-        let readerBytes = get.pointee.key.count + Self.bytesOfReader
-        node.awaitedBytes.add(answerBytes, ordering: .relaxed)
-        node.readerBytes.add(readerBytes, ordering: .relaxed)
-        progress.pointee.lateBytes += answerBytes
-        let address = address(of: request.pointee)
         let reader = Reader(
             deadline: deadline(of: request, now: node.surroundings.now),
             client: presence(request.pointee.connection),
-            valueBytes: valueBytes
+            valueBytes: metadataOnly ? nil : valueBytes
         )
-        node.resolve(Array(get.pointee.key), of: shard, for: reader) { [node] result in
-            node.awaitedBytes.subtract(answerBytes, ordering: .relaxed)
-            node.readerBytes.subtract(readerBytes, ordering: .relaxed)
+        guard node.mayAwait(valueBytes: reader.valueBytes) else { return .overloaded }
+        progress.pointee.lateBytes += reader.valueBytes ?? 0
+        let address = address(of: request.pointee)
+        node.resolve(Array(get.pointee.key), of: shard, for: reader) { result in
             switch result {
             case .failure(let error): address.send(error)
             case .success(let record):
-                // The value may have grown meanwhile.
-                let response = GetResponse(record, withMetadata: withMetadata, metadataOnly: metadataOnly)
-                guard response.value.count <= answerBytes || node.mayAnswer(bytes: response.value.count) else {
-                    return address.send(Overload.error)
-                }
-                address.send(response)
+                address.send(GetResponse(record, withMetadata: withMetadata, metadataOnly: metadataOnly))
             }
         }
         return nil

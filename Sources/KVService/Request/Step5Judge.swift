@@ -127,7 +127,6 @@ extension NodeHandler {
         if mutation.pointee.condition.holds(for: record) { return nil }
         let isKnown = record.map { $0.isCommitted && $0.kind != .expired } ?? true
         guard isAlone || isKnown && now < node.table.readsUntil(target.pointee.shard) else {
-            progress.pointee.lateBytes += current?.value.count ?? 0
             return .unclear
         }
         return .failed(record?.kind == .live ? record?.version ?? .none : .none)

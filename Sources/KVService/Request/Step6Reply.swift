@@ -207,7 +207,8 @@ extension NodeHandler {
                     deadline: deadline,
                     address: address,
                     isInDoubt: true,
-                    booking: retrier.map { ForwardedWrite.Booking(bytes: record.bytes, of: $0, at: node) }
+                    client: retrier,
+                    booking: retrier == nil ? nil : node.bookForwarded(bytes: record.bytes)
                 )
             )
         }
@@ -263,11 +264,8 @@ extension NodeHandler {
             address: address(of: request.pointee),
             isInDoubt: mutation.pointee.inDoubtMilliseconds > 0,
             author: author,
-            booking: ForwardedWrite.Booking(
-                bytes: forwarded.maxEncodedBytes,
-                of: presence(request.pointee.connection),
-                at: node
-            )
+            client: presence(request.pointee.connection),
+            booking: node.bookForwarded(bytes: forwarded.maxEncodedBytes)
         )
     }
 

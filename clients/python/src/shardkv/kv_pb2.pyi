@@ -392,20 +392,24 @@ class RegistryEntry(_message.Message):
     def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class ResolveRequest(_message.Message):
-    __slots__ = ["key", "shard", "view"]
+    __slots__ = ["key", "max_value_bytes", "shard", "view"]
     KEY_FIELD_NUMBER: _ClassVar[int]
+    MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     key: bytes
+    max_value_bytes: int
     shard: int
     view: int
-    def __init__(self, shard: _Optional[int] = ..., view: _Optional[int] = ..., key: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., view: _Optional[int] = ..., key: _Optional[bytes] = ..., max_value_bytes: _Optional[int] = ...) -> None: ...
 
 class ResolveResponse(_message.Message):
-    __slots__ = ["record"]
+    __slots__ = ["omitted_bytes", "record"]
+    OMITTED_BYTES_FIELD_NUMBER: _ClassVar[int]
     RECORD_FIELD_NUMBER: _ClassVar[int]
+    omitted_bytes: int
     record: Record
-    def __init__(self, record: _Optional[_Union[Record, _Mapping]] = ...) -> None: ...
+    def __init__(self, record: _Optional[_Union[Record, _Mapping]] = ..., omitted_bytes: _Optional[int] = ...) -> None: ...
 
 class SetRequest(_message.Message):
     __slots__ = ["durability", "expires_at_ms", "if_absent", "if_version_time", "if_version_writer", "in_doubt_ms", "key", "ttl_ms", "value", "version_time", "version_writer", "view", "with_version"]
