@@ -18,8 +18,8 @@ package final class GRPCServer: Sendable {
         /// The largest message.
         package var maxPayloadBytes: Int
         package var maxConnections = 10_000
-        /// So many anonymous clients may stay, however small the budget is.
-        package var leastAnonymous = 512
+        /// So many anonymous clients may stay, however small the budget is: a thousand honest ones may come at once.
+        package var leastAnonymous = 1024
         /// The messages of all calls together that are incomplete, wait, or were not read by their clients.
         package var budgetBytes = 256 << 20
         /// Who owes bytes, or does not take those that it is owed, is given up when none moved for this time, at the

@@ -32,8 +32,7 @@ final class HTTP2Connection {
     var outputBytes = 0
     /// The call whose headers are arriving.
     var opening: Call?
-    /// The size of the frames that bring those headers.
-    var headerBlockBytes = 0
+    private var headerBlocks = HeaderBlockMeter()
     /// Nil = every call is executed.
     let callGuard: (any CallGuard)?
     /// The client speaks no TLS, and has to.
@@ -65,6 +64,8 @@ final class HTTP2Connection {
     /// Takes in what arrived.
     /// - Returns: false = it was no HTTP/2; what `write` has still to say may help the client.
     func receive(_ bytes: UnsafeRawBufferPointer) -> Bool {
+        // Headers that are only a little too large end their call, and not the connection.
+        guard headerBlocks.follow(bytes, limit: limits.maxHeaderBytes * 3 / 2) else { return false }
         let start = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
         return nghttp2_session_mem_recv(session, start, bytes.count) == bytes.count
     }

@@ -16,10 +16,6 @@ struct SessionCallbacks: @unchecked Sendable {
 
         var callbacks: OpaquePointer?
         nghttp2_session_callbacks_new(&callbacks)
-        nghttp2_session_callbacks_set_on_begin_frame_callback(callbacks) { _, header, user in
-            let isTaken = HTTP2Connection.of(user)._withUnsafeGuaranteedRef { $0.mayBegin(header!.pointee) }
-            return isTaken ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE.rawValue
-        }
         nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks) { _, frame, user in
             if HTTP2Connection.isRequest(frame!) {
                 HTTP2Connection.of(user)._withUnsafeGuaranteedRef { $0.began(frame!.pointee.hd.stream_id) }
@@ -70,17 +66,6 @@ extension HTTP2Connection {
     /// The frame begins a call; other HEADERS are a request's trailers.
     fileprivate static func isRequest(_ frame: UnsafePointer<nghttp2_frame>) -> Bool {
         frame.pointee.hd.type == NGHTTP2_HEADERS.rawValue && frame.pointee.headers.cat == NGHTTP2_HCAT_REQUEST
-    }
-
-    /// nghttp2 keeps a header field until it is whole, so the frames that bring it are bounded. Headers that are only a
-    /// little too large end their call, and not the connection.
-    fileprivate func mayBegin(_ header: nghttp2_frame_hd) -> Bool {
-        switch UInt32(header.type) {
-        case NGHTTP2_HEADERS.rawValue: headerBlockBytes = header.length
-        case NGHTTP2_CONTINUATION.rawValue: headerBlockBytes += header.length
-        default: return true
-        }
-        return headerBlockBytes <= limits.maxHeaderBytes * 3 / 2
     }
 
     /// A frame is complete.

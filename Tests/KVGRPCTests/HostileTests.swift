@@ -59,15 +59,32 @@ struct HostileTests {
         try expectItServes(server)
     }
 
-    /// A name that announces 65,000 bytes, and never ends.
-    @Test func aHeaderFieldIsBoundedBeforeItIsWhole() throws {
+    /// A name that announces 65,000 bytes, and never ends. After the invalid field `A: b`, nghttp2 ignores the block.
+    @Test(arguments: [[], [0, 1, 0x41, 1, 0x62]]) func aHeaderFieldIsBoundedBeforeItIsWhole(first: [UInt8]) throws {
         let server = try GRPCTestServer()
         let client = try HTTP2Probe(server.address)
+        let start: [UInt8] = [0, 0x7F, 0xE9, 0xFA, 0x03]
         let letters = [UInt8](repeating: 0x61, count: 16_000)
-        client.send(Frame(type: FrameType.headers, stream: 1, payload: [0, 0x7F, 0xE9, 0xFA, 0x03] + letters).bytes)
+        client.send(Frame(type: FrameType.headers, stream: 1, payload: first + start + letters).bytes)
         client.send(Frame(type: FrameType.continuation, stream: 1, payload: letters).bytes)
         while client.receive() != nil {}
         #expect(client.isAtEnd)
+    }
+
+    @Test(arguments: [1, 2, 7, 1000]) func headerBlocksAreMeasuredHoweverTheyArrive(step: Int) {
+        let frames = [
+            (FrameType.headers, 60), (FrameType.data, 300), (FrameType.headers, 50), (FrameType.continuation, 50),
+        ]
+        let bytes =
+            [UInt8](repeating: 1, count: 24)
+            + frames.flatMap { Frame(type: $0, stream: 1, payload: .init(repeating: 9, count: $1)).bytes }
+        for limit in [99, 100] {
+            var meter = HeaderBlockMeter()
+            let fits = stride(from: 0, to: bytes.count, by: step).allSatisfy {
+                bytes[$0...].prefix(step).withUnsafeBytes { meter.follow($0, limit: limit) }
+            }
+            #expect(fits == (limit == 100))
+        }
     }
 
     @Test func messagesAreBounded() throws {
