@@ -41,6 +41,8 @@ trap 'rm -f "$errors" "$request"' EXIT
 run() { openssl "$@" 2>"$errors" || fail "openssl $1: $(cat "$errors")"; }
 
 if [ ! -e "$directory/ca.key" ]; then
+    [ ! -e "$directory/ca.pem" ] ||
+        fail "$directory has ca.pem, but no ca.key: put the key back, or take an empty folder for a new CA"
     run req -x509 "${new_key[@]}" -keyout "$directory/ca.key" -out "$directory/ca.pem" -days 3650 \
         -subj "/CN=ShardKV $(openssl rand -hex 4)" -addext keyUsage=critical,keyCertSign,cRLSign
 fi

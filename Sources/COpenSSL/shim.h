@@ -17,6 +17,7 @@ static inline void openssl_clear_mode(SSL_CTX *context, long mode) { SSL_CTX_cle
 static inline void openssl_keep_no_sessions(SSL_CTX *context) {
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(context, 0);
+    SSL_CTX_set_options(context, SSL_OP_NO_TICKET);
 }
 
 static inline int openssl_set_server_name(SSL *connection, const char *name) {

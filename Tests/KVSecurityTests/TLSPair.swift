@@ -60,6 +60,16 @@ final class TLSPair {
         return try deliverToServer(step: .max)
     }
 
+    /// Delivers the hello with which a client of TLS 1.2 begins a second handshake, in several records.
+    func renegotiate() throws(TLSError) {
+        var ticket = [UInt8](repeating: 1, count: 2000)
+        SSL_set_session_ticket_ext(client.session, &ticket, 2000)
+        SSL_ctrl(client.session, SSL_CTRL_SET_MAX_SEND_FRAGMENT, 512, nil)
+        SSL_renegotiate(client.session)
+        try client.start(answer: toServer)
+        _ = try deliverToServer(step: 100)
+    }
+
     private func deliverToServer(step: Int) throws(TLSError) -> [UInt8] {
         try Self.deliver(toServer, to: &server, answer: toClient, step: step)
     }

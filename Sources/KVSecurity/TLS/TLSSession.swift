@@ -133,6 +133,9 @@ package struct TLSSession: ~Copyable {
                 continue
             }
             switch SSL_get_error(session, read) {
+            // OpenSSL refuses a second hello only when it is whole, and takes the memory for it before.
+            case SSL_ERROR_WANT_READ where SSL_in_init(session) == 1 && SSL_version(session) == TLS1_2_VERSION:
+                throw TLSError("it begins a second handshake: turn renegotiation off")
             case SSL_ERROR_WANT_READ where exchange.pointee.input.isEmpty: return count
             case SSL_ERROR_WANT_READ:
                 emptyRecords += 1
