@@ -28,6 +28,8 @@ final class RawConnection {
 
     deinit { close() }
 
+    func endSending() { shutdown(descriptor, Int32(SHUT_WR)) }
+
     func close() {
         if descriptor >= 0 { Glibc.close(descriptor) }
         descriptor = -1

@@ -34,6 +34,11 @@ final class AdminHandler: ChannelInboundHandler {
         }
     }
 
+    /// A client may end its side after its request, and still wait for the answer.
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if event as? ChannelEvent == .inputClosed && !isDone { context.close(promise: nil) }
+    }
+
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 
     private func write(_ response: AdminServer.Response, to request: HTTPRequestHead, _ context: ChannelHandlerContext)

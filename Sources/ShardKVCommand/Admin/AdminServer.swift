@@ -37,6 +37,7 @@ final class AdminServer: Sendable {
         do {
             let channel = try await ServerBootstrap(group: eventLoopGroup)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+                .childChannelOption(.allowRemoteHalfClosure, value: true)
                 .childChannelInitializer { channel in
                     admin.admit(channel)
                     let timer = channel.eventLoop.scheduleTask(in: connectionTime) { channel.close(promise: nil) }
