@@ -119,6 +119,23 @@ extension ProcessTests {
             }
         }
 
+        /// As scripts that call the commands need it.
+        @Test func aClientsCertificateMayComeFromTheEnvironment() async throws {
+            let secure = try await SecureCluster()
+            let files = secure.certificates
+            try files.make(["ops"])
+            try "ops read certificate\n".write(toFile: secure.tokens, atomically: true, encoding: .utf8)
+            try secure.start()
+            let status = try await RunningProcess(
+                ["status", "--wait-ready", "60", "--shardmap", secure.cluster.mapPath],
+                environment: [
+                    "SHARDKV_TLS_CA": files.authority, "SHARDKV_TLS_CERTIFICATE": files.certificate("ops"),
+                    "SHARDKV_TLS_KEY": files.key("ops"),
+                ]
+            ).finish()
+            #expect(status.exitCode == 0, "\(status.text)\(status.errors)")
+        }
+
         @Test func aThirdTokenSaysThatItRevokesTheFirst() async throws {
             let secure = try await SecureCluster()
             for count in 1...3 {

@@ -18,13 +18,19 @@ struct ClientSecurityOptions: ParsableArguments {
     var tlsCa: String?
 
     @Option(
-        help: ArgumentHelp("This client's certificate, for servers that want one.", valueName: "file"),
+        help: ArgumentHelp(
+            "This client's certificate, for servers that want one. (default: SHARDKV_TLS_CERTIFICATE)",
+            valueName: "file"
+        ),
         completion: .file()
     )
     var tlsCertificate: String?
 
     @Option(
-        help: ArgumentHelp("The certificate's private key, if it is not in the same file.", valueName: "file"),
+        help: ArgumentHelp(
+            "The certificate's private key, if it is not in the same file. (default: SHARDKV_TLS_KEY)",
+            valueName: "file"
+        ),
         completion: .file()
     )
     var tlsKey: String?
@@ -44,11 +50,12 @@ struct ClientSecurityOptions: ParsableArguments {
     /// Nil = without TLS.
     var tlsOptions: ShardKVClient.TLS? {
         let authorities = tlsCa ?? Self.environment("SHARDKV_TLS_CA")
-        guard tls || authorities != nil || tlsCertificate != nil || tlsServerName != nil else { return nil }
+        let certificate = tlsCertificate ?? Self.environment("SHARDKV_TLS_CERTIFICATE")
+        guard tls || authorities != nil || certificate != nil || tlsServerName != nil else { return nil }
         return ShardKVClient.TLS(
             authorities: authorities,
-            certificate: tlsCertificate,
-            key: tlsKey,
+            certificate: certificate,
+            key: tlsKey ?? Self.environment("SHARDKV_TLS_KEY"),
             serverName: tlsServerName
         )
     }

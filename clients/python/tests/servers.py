@@ -60,8 +60,8 @@ class RealCluster:
         for name in list(self._servers):
             self.kill(name)
 
-    def shell(self, program: list[str], lines: bytes) -> bytes:
-        command = [*program, "shell", "--shardmap", str(self.path)]
+    def shell(self, program: list[str], lines: bytes, *options: str) -> bytes:
+        command = [*program, "shell", "--shardmap", str(self.path), *options]
         return subprocess.run(command, input=lines, capture_output=True, timeout=60, env=self.environment).stdout
 
 

@@ -18,15 +18,17 @@ SCRIPT = Path(__file__).parents[3] / "scripts" / "make-certificates.sh"
 
 
 class SecureCluster(RealCluster):
-    """One node, a token that may read and write, and one that may read."""
+    """One node, a token that may read and write, one that may read, and a certificate that may read."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder, 1)
         self.certificates = folder / "certificates"
-        subprocess.run([SCRIPT, self.certificates, "n1@127.0.0.1"], check=True)
+        subprocess.run([SCRIPT, self.certificates, "n1@127.0.0.1", "ops"], check=True)
         self.authority = str(self.certificates / "ca.pem")
         tokens = str(folder / "tokens")
         self.writer, self.reader = self._token(tokens, "web", "read,write"), self._token(tokens, "report", "read")
+        with open(tokens, "a") as lines:
+            lines.write("ops read certificate\n")
         files = {"--tls-certificate": "n1.pem", "--tls-key": "n1.key", "--tls-ca": "ca.pem"}
         options = [word for name, file in files.items() for word in (name, str(self.certificates / file))]
         self.options = {"n1": ["--tokens", tokens, *options]}
@@ -73,15 +75,33 @@ def test_a_token_allows_what_it_says_over_tls(secure: SecureCluster) -> None:
 def test_a_server_of_another_authority_is_refused(secure: SecureCluster, tmp_path: Path) -> None:
     subprocess.run([SCRIPT, tmp_path / "others", "n1@127.0.0.1"], check=True)
     misled = secure.client(secure.writer, str(tmp_path / "others" / "ca.pem"))
-    with misled, pytest.raises(ShardKVError, match="certificate verify failed"):
+    with misled, pytest.raises(ShardKVError, match="its certificate is from an unknown CA"):
         misled.get("color", timeout=2)
     plain = Client(secure.path, options=Options(token=secure.writer))
     with plain, pytest.raises(ShardKVError, match="the server speaks TLS at this port"):
         plain.get("color", timeout=2)
 
 
+def test_a_foreign_certificate_of_the_client_is_named(secure: SecureCluster, tmp_path: Path) -> None:
+    subprocess.run([SCRIPT, tmp_path / "others", "ops"], check=True)
+    context = ssl.create_default_context(cafile=secure.authority)
+    context.load_cert_chain(tmp_path / "others" / "ops.pem", tmp_path / "others" / "ops.key")
+    foreign = Client(secure.path, options=Options(tls=context))
+    with foreign, pytest.raises(ShardKVError, match="it refuses this side's certificate: unknown CA"):
+        foreign.get("color", timeout=2)
+
+
 def test_the_shell_takes_both_from_the_environment(secure: SecureCluster) -> None:
     assert secure.shell([sys.executable, "-m", "shardkv"], b"set color blue\nget color\n") == b"OK\nblue\n"
+
+
+def test_the_shell_shows_a_certificate(secure: SecureCluster) -> None:
+    shell = [sys.executable, "-m", "shardkv"]
+    assert secure.shell(shell, b"set color blue\n") == b"OK\n"
+    del secure.environment["SHARDKV_TOKEN"]
+    own = [f"--tls-certificate={secure.certificates / 'ops.pem'}", f"--tls-key={secure.certificates / 'ops.key'}"]
+    assert secure.shell(shell, b"get color\n", *own) == b"blue\n"
+    assert b"blue" not in secure.shell(shell, b"get color\n")
 
 
 def test_whitespace_around_a_token_is_removed() -> None:

@@ -39,21 +39,37 @@ def _parser() -> argparse.ArgumentParser:
         "--hedge-after", type=_duration, help="when a read also asks the next replica: 20ms; never without it"
     )
     shell.add_argument("--tls-ca", help="speak TLS, with servers of this authority; without it, SHARDKV_TLS_CA")
+    shell.add_argument("--tls-certificate", help="this client's certificate; without it, SHARDKV_TLS_CERTIFICATE")
+    shell.add_argument("--tls-key", help="its private key, if that is in another file; without it, SHARDKV_TLS_KEY")
     shell.add_argument("--token-file", help="holds this client's token; without it, SHARDKV_TOKEN has the token itself")
     return parser
 
 
+def _tls(arguments: argparse.Namespace) -> ssl.SSLContext | None:
+    """Raises OSError for a file that cannot be read, and ValueError for one that is of no use."""
+    authority = arguments.tls_ca or os.environ.get("SHARDKV_TLS_CA")
+    certificate = arguments.tls_certificate or os.environ.get("SHARDKV_TLS_CERTIFICATE")
+    key = arguments.tls_key or os.environ.get("SHARDKV_TLS_KEY") or None
+    if not authority and not certificate:
+        return None
+    files = [file for file in (authority, certificate, key) if file]
+    for file in files:
+        open(file).close()  # ssl does not say which file it cannot open
+    try:
+        context = ssl.create_default_context(cafile=authority or None)
+        if certificate:
+            context.load_cert_chain(certificate, key)
+    except ssl.SSLError as error:
+        raise ValueError(f"TLS cannot be set up from {', '.join(files)}: {error}") from error
+    return context
+
+
 def _options(arguments: argparse.Namespace) -> Options:
     """Raises OSError for a file that cannot be read."""
-    authority = arguments.tls_ca or os.environ.get("SHARDKV_TLS_CA")
     token = os.environ.get("SHARDKV_TOKEN")
     if arguments.token_file:
         token = Path(arguments.token_file).read_text()
-    return Options(
-        hedge_after=arguments.hedge_after,
-        tls=ssl.create_default_context(cafile=authority) if authority else None,
-        token=token or None,
-    )
+    return Options(hedge_after=arguments.hedge_after, tls=_tls(arguments), token=token or None)
 
 
 def main() -> int:

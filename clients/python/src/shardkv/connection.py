@@ -9,7 +9,7 @@ from typing import Any, cast
 
 from google.protobuf.message import DecodeError
 
-from . import kv_pb2
+from . import kv_pb2, tls_errors
 from .forks import close_copy
 from .frames import ACKNOWLEDGEMENT, PREFACE, Frame, FrameParser, FrameTooLargeError, FrameType, Method
 from .liveness import LOOK_SECONDS, SILENCE_SECONDS, Liveness, Step
@@ -125,7 +125,8 @@ class Connection(asyncio.Protocol):
         self._outbox.resume()
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._fail(ReplicaError(StatusCode.UNAVAILABLE, f"the connection was lost: {error or 'closed by the node'}"))
+        cause = tls_errors.describe(error) if error else "closed by the node"
+        self._fail(ReplicaError(StatusCode.UNAVAILABLE, f"the connection was lost: {cause}"))
 
     def _received(self, frame: Frame) -> None:
         if frame.type == FrameType.RESPONSE:

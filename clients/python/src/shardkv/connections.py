@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from . import kv_pb2
+from . import kv_pb2, tls_errors
 from .connection import Answer, Connection, ignore_outcome
 from .dialing import Dialer
 from .frames import Method
@@ -189,7 +189,7 @@ def _unreachable(address: Address, cause: Exception) -> ReplicaError:
     if isinstance(cause, TimeoutError) and not cause.args:
         return ReplicaError(StatusCode.UNAVAILABLE, f"no connection to {address} in time")
     if isinstance(cause, ssl.SSLError):
-        why = "it does not speak TLS" if getattr(cause, "reason", None) == "WRONG_VERSION_NUMBER" else cause
+        why = tls_errors.describe(cause)
         return ReplicaError(StatusCode.UNAVAILABLE, f"no TLS with {address}: {why}", Reason.STRANGER)
     reason = Reason.REFUSED if isinstance(cause, ConnectionRefusedError) else Reason.NONE
     return ReplicaError(StatusCode.UNAVAILABLE, f"cannot connect to {address}: {cause}", reason)
