@@ -28,6 +28,9 @@ struct ChaosCommand: AsyncParsableCommand {
     @Option(help: "How many histories run at the same time.")
     var jobs = 1
 
+    @Flag(help: "Begin no more histories when one is not linearizable.")
+    var stopAtViolation = false
+
     @Flag(help: "The registry is a real etcd, which has faults too.")
     var etcd = false
 
@@ -86,7 +89,7 @@ struct ChaosCommand: AsyncParsableCommand {
         Interrupts.directory.withLock { $0 = directory }
         defer { try? FileManager.default.removeItem(at: directory) }
         let totals = try await runAll(in: directory)
-        let seeds = "\(seed)…\(seed &+ UInt64(histories - 1))"
+        let seeds = "\(seed)…\(seed &+ UInt64(totals.histories - 1))"
         tell("seeds \(seeds): \(totals.line)")
         if let result {
             let page = ResultPage(
@@ -129,7 +132,10 @@ struct ChaosCommand: AsyncParsableCommand {
         return try await withThrowingTaskGroup(of: ChaosReport.self) { group in
             var totals = ChaosTotals()
             for index in 0..<histories {
-                if index >= jobs, let report = try await group.next() { totals.add(report) }
+                if index >= jobs, let report = try await group.next() {
+                    totals.add(report)
+                    if stopAtViolation && !report.violations.isEmpty { break }
+                }
                 let seed = seed &+ UInt64(index)
                 group.addTask { try await history(seed, setup, in: directory.appending(path: "\(seed)")) }
             }

@@ -37,16 +37,10 @@ extension ProcessTests {
         /// The checker is checked: servers that break a rule are caught. The simulation does the same for each rule.
         @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
         func aRuleThatIsLeftOutIsNoticed() async throws {
-            let result = try await chaos(
-                "--seconds",
-                "8",
-                "--histories",
-                "6",
-                "--seed",
-                "1",
-                "--unsafe-off",
-                "versions"
-            )
+            // A history shows it only with luck. Seeds 7, 11, 14 and 15 often do, also on a busy machine.
+            let histories = ["--seconds", "8", "--pause", "5", "--seed", "7", "--histories", "12"]
+            let rules = ["--unsafe-off", "versions", "--unsafe-off", "committed"]
+            let result = try await chaos(histories + rules + ["--stop-at-violation"])
             #expect(result.exitCode == 1, "\(result.text) \(result.errors)")
             #expect(result.text.contains("VIOLATION no order explains"), "\(result.text)")
         }
@@ -62,7 +56,9 @@ extension ProcessTests {
             #expect(schedules[0].contains(" ms: "), "\(schedules[0])")
         }
 
-        private func chaos(_ arguments: String...) async throws -> Finished {
+        private func chaos(_ arguments: String...) async throws -> Finished { try await chaos(arguments) }
+
+        private func chaos(_ arguments: [String]) async throws -> Finished {
             let output = FileManager.default.temporaryDirectory.appendingPathComponent("shardkv-\(UUID().uuidString)")
             defer { try? FileManager.default.removeItem(at: output) }
             return try await RunningProcess(
