@@ -97,6 +97,51 @@ void   kv__get_response__free_unpacked
   assert(message->base.descriptor == &kv__get_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__call_id__init
+                     (Kv__CallId         *message)
+{
+  static const Kv__CallId init_value = KV__CALL_ID__INIT;
+  *message = init_value;
+}
+size_t kv__call_id__get_packed_size
+                     (const Kv__CallId *message)
+{
+  assert(message->base.descriptor == &kv__call_id__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__call_id__pack
+                     (const Kv__CallId *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__call_id__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__call_id__pack_to_buffer
+                     (const Kv__CallId *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__call_id__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__CallId *
+       kv__call_id__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__CallId *)
+     protobuf_c_message_unpack (&kv__call_id__descriptor,
+                                allocator, len, data);
+}
+void   kv__call_id__free_unpacked
+                     (Kv__CallId *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__call_id__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__set_request__init
                      (Kv__SetRequest         *message)
 {
@@ -185,6 +230,51 @@ void   kv__set_response__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &kv__set_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__replicate_set_response__init
+                     (Kv__ReplicateSetResponse         *message)
+{
+  static const Kv__ReplicateSetResponse init_value = KV__REPLICATE_SET_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__replicate_set_response__get_packed_size
+                     (const Kv__ReplicateSetResponse *message)
+{
+  assert(message->base.descriptor == &kv__replicate_set_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__replicate_set_response__pack
+                     (const Kv__ReplicateSetResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__replicate_set_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__replicate_set_response__pack_to_buffer
+                     (const Kv__ReplicateSetResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__replicate_set_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ReplicateSetResponse *
+       kv__replicate_set_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ReplicateSetResponse *)
+     protobuf_c_message_unpack (&kv__replicate_set_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__replicate_set_response__free_unpacked
+                     (Kv__ReplicateSetResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__replicate_set_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   kv__delete_request__init
@@ -277,6 +367,96 @@ void   kv__delete_response__free_unpacked
   assert(message->base.descriptor == &kv__delete_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__raise_versions_request__init
+                     (Kv__RaiseVersionsRequest         *message)
+{
+  static const Kv__RaiseVersionsRequest init_value = KV__RAISE_VERSIONS_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__raise_versions_request__get_packed_size
+                     (const Kv__RaiseVersionsRequest *message)
+{
+  assert(message->base.descriptor == &kv__raise_versions_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__raise_versions_request__pack
+                     (const Kv__RaiseVersionsRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__raise_versions_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__raise_versions_request__pack_to_buffer
+                     (const Kv__RaiseVersionsRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__raise_versions_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__RaiseVersionsRequest *
+       kv__raise_versions_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__RaiseVersionsRequest *)
+     protobuf_c_message_unpack (&kv__raise_versions_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__raise_versions_request__free_unpacked
+                     (Kv__RaiseVersionsRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__raise_versions_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__raise_versions_response__init
+                     (Kv__RaiseVersionsResponse         *message)
+{
+  static const Kv__RaiseVersionsResponse init_value = KV__RAISE_VERSIONS_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__raise_versions_response__get_packed_size
+                     (const Kv__RaiseVersionsResponse *message)
+{
+  assert(message->base.descriptor == &kv__raise_versions_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__raise_versions_response__pack
+                     (const Kv__RaiseVersionsResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__raise_versions_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__raise_versions_response__pack_to_buffer
+                     (const Kv__RaiseVersionsResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__raise_versions_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__RaiseVersionsResponse *
+       kv__raise_versions_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__RaiseVersionsResponse *)
+     protobuf_c_message_unpack (&kv__raise_versions_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__raise_versions_response__free_unpacked
+                     (Kv__RaiseVersionsResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__raise_versions_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__get_shard_contents_request__init
                      (Kv__GetShardContentsRequest         *message)
 {
@@ -320,6 +500,51 @@ void   kv__get_shard_contents_request__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &kv__get_shard_contents_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__shard_copy__init
+                     (Kv__ShardCopy         *message)
+{
+  static const Kv__ShardCopy init_value = KV__SHARD_COPY__INIT;
+  *message = init_value;
+}
+size_t kv__shard_copy__get_packed_size
+                     (const Kv__ShardCopy *message)
+{
+  assert(message->base.descriptor == &kv__shard_copy__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__shard_copy__pack
+                     (const Kv__ShardCopy *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__shard_copy__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__shard_copy__pack_to_buffer
+                     (const Kv__ShardCopy *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__shard_copy__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ShardCopy *
+       kv__shard_copy__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ShardCopy *)
+     protobuf_c_message_unpack (&kv__shard_copy__descriptor,
+                                allocator, len, data);
+}
+void   kv__shard_copy__free_unpacked
+                     (Kv__ShardCopy *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__shard_copy__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   kv__get_shard_contents_response__get_shard_value__init
@@ -1048,51 +1273,6 @@ void   kv__member__free_unpacked
   assert(message->base.descriptor == &kv__member__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   kv__record__init
-                     (Kv__Record         *message)
-{
-  static const Kv__Record init_value = KV__RECORD__INIT;
-  *message = init_value;
-}
-size_t kv__record__get_packed_size
-                     (const Kv__Record *message)
-{
-  assert(message->base.descriptor == &kv__record__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__record__pack
-                     (const Kv__Record *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__record__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__record__pack_to_buffer
-                     (const Kv__Record *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__record__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__Record *
-       kv__record__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__Record *)
-     protobuf_c_message_unpack (&kv__record__descriptor,
-                                allocator, len, data);
-}
-void   kv__record__free_unpacked
-                     (Kv__Record *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__record__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   kv__introduce_request__init
                      (Kv__IntroduceRequest         *message)
 {
@@ -1318,18 +1498,6 @@ void   kv__heartbeat_response__free_unpacked
   assert(message->base.descriptor == &kv__heartbeat_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   kv__store_request__entry__init
-                     (Kv__StoreRequest__Entry         *message)
-{
-  static const Kv__StoreRequest__Entry init_value = KV__STORE_REQUEST__ENTRY__INIT;
-  *message = init_value;
-}
-void   kv__store_request__committed__init
-                     (Kv__StoreRequest__Committed         *message)
-{
-  static const Kv__StoreRequest__Committed init_value = KV__STORE_REQUEST__COMMITTED__INIT;
-  *message = init_value;
-}
 void   kv__store_request__init
                      (Kv__StoreRequest         *message)
 {
@@ -1420,187 +1588,97 @@ void   kv__store_response__free_unpacked
   assert(message->base.descriptor == &kv__store_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   kv__resolve_request__init
-                     (Kv__ResolveRequest         *message)
+void   kv__gather_request__init
+                     (Kv__GatherRequest         *message)
 {
-  static const Kv__ResolveRequest init_value = KV__RESOLVE_REQUEST__INIT;
+  static const Kv__GatherRequest init_value = KV__GATHER_REQUEST__INIT;
   *message = init_value;
 }
-size_t kv__resolve_request__get_packed_size
-                     (const Kv__ResolveRequest *message)
+size_t kv__gather_request__get_packed_size
+                     (const Kv__GatherRequest *message)
 {
-  assert(message->base.descriptor == &kv__resolve_request__descriptor);
+  assert(message->base.descriptor == &kv__gather_request__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t kv__resolve_request__pack
-                     (const Kv__ResolveRequest *message,
+size_t kv__gather_request__pack
+                     (const Kv__GatherRequest *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &kv__resolve_request__descriptor);
+  assert(message->base.descriptor == &kv__gather_request__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t kv__resolve_request__pack_to_buffer
-                     (const Kv__ResolveRequest *message,
+size_t kv__gather_request__pack_to_buffer
+                     (const Kv__GatherRequest *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &kv__resolve_request__descriptor);
+  assert(message->base.descriptor == &kv__gather_request__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Kv__ResolveRequest *
-       kv__resolve_request__unpack
+Kv__GatherRequest *
+       kv__gather_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Kv__ResolveRequest *)
-     protobuf_c_message_unpack (&kv__resolve_request__descriptor,
+  return (Kv__GatherRequest *)
+     protobuf_c_message_unpack (&kv__gather_request__descriptor,
                                 allocator, len, data);
 }
-void   kv__resolve_request__free_unpacked
-                     (Kv__ResolveRequest *message,
+void   kv__gather_request__free_unpacked
+                     (Kv__GatherRequest *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &kv__resolve_request__descriptor);
+  assert(message->base.descriptor == &kv__gather_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   kv__resolve_response__init
-                     (Kv__ResolveResponse         *message)
+void   kv__gather_response__init
+                     (Kv__GatherResponse         *message)
 {
-  static const Kv__ResolveResponse init_value = KV__RESOLVE_RESPONSE__INIT;
+  static const Kv__GatherResponse init_value = KV__GATHER_RESPONSE__INIT;
   *message = init_value;
 }
-size_t kv__resolve_response__get_packed_size
-                     (const Kv__ResolveResponse *message)
+size_t kv__gather_response__get_packed_size
+                     (const Kv__GatherResponse *message)
 {
-  assert(message->base.descriptor == &kv__resolve_response__descriptor);
+  assert(message->base.descriptor == &kv__gather_response__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t kv__resolve_response__pack
-                     (const Kv__ResolveResponse *message,
+size_t kv__gather_response__pack
+                     (const Kv__GatherResponse *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &kv__resolve_response__descriptor);
+  assert(message->base.descriptor == &kv__gather_response__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t kv__resolve_response__pack_to_buffer
-                     (const Kv__ResolveResponse *message,
+size_t kv__gather_response__pack_to_buffer
+                     (const Kv__GatherResponse *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &kv__resolve_response__descriptor);
+  assert(message->base.descriptor == &kv__gather_response__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Kv__ResolveResponse *
-       kv__resolve_response__unpack
+Kv__GatherResponse *
+       kv__gather_response__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Kv__ResolveResponse *)
-     protobuf_c_message_unpack (&kv__resolve_response__descriptor,
+  return (Kv__GatherResponse *)
+     protobuf_c_message_unpack (&kv__gather_response__descriptor,
                                 allocator, len, data);
 }
-void   kv__resolve_response__free_unpacked
-                     (Kv__ResolveResponse *message,
+void   kv__gather_response__free_unpacked
+                     (Kv__GatherResponse *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &kv__resolve_response__descriptor);
+  assert(message->base.descriptor == &kv__gather_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   kv__copy_request__init
-                     (Kv__CopyRequest         *message)
-{
-  static const Kv__CopyRequest init_value = KV__COPY_REQUEST__INIT;
-  *message = init_value;
-}
-size_t kv__copy_request__get_packed_size
-                     (const Kv__CopyRequest *message)
-{
-  assert(message->base.descriptor == &kv__copy_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__copy_request__pack
-                     (const Kv__CopyRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__copy_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__copy_request__pack_to_buffer
-                     (const Kv__CopyRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__copy_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__CopyRequest *
-       kv__copy_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__CopyRequest *)
-     protobuf_c_message_unpack (&kv__copy_request__descriptor,
-                                allocator, len, data);
-}
-void   kv__copy_request__free_unpacked
-                     (Kv__CopyRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__copy_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__copy_response__init
-                     (Kv__CopyResponse         *message)
-{
-  static const Kv__CopyResponse init_value = KV__COPY_RESPONSE__INIT;
-  *message = init_value;
-}
-size_t kv__copy_response__get_packed_size
-                     (const Kv__CopyResponse *message)
-{
-  assert(message->base.descriptor == &kv__copy_response__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__copy_response__pack
-                     (const Kv__CopyResponse *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__copy_response__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__copy_response__pack_to_buffer
-                     (const Kv__CopyResponse *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__copy_response__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__CopyResponse *
-       kv__copy_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__CopyResponse *)
-     protobuf_c_message_unpack (&kv__copy_response__descriptor,
-                                allocator, len, data);
-}
-void   kv__copy_response__free_unpacked
-                     (Kv__CopyResponse *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__copy_response__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-static const ProtobufCFieldDescriptor kv__get_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor kv__get_request__field_descriptors[5] =
 {
   {
     "key",
@@ -1616,7 +1694,7 @@ static const ProtobufCFieldDescriptor kv__get_request__field_descriptors[4] =
   },
   {
     "with_metadata",
-    3,
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
@@ -1628,7 +1706,7 @@ static const ProtobufCFieldDescriptor kv__get_request__field_descriptors[4] =
   },
   {
     "metadata_only",
-    4,
+    3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
@@ -1640,11 +1718,23 @@ static const ProtobufCFieldDescriptor kv__get_request__field_descriptors[4] =
   },
   {
     "stale_allowed",
-    5,
+    4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
     offsetof(Kv__GetRequest, stale_allowed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "view",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetRequest, view),
     NULL,
     NULL,
     0,             /* flags */
@@ -1655,13 +1745,13 @@ static const unsigned kv__get_request__field_indices_by_name[] = {
   0,   /* field[0] = key */
   2,   /* field[2] = metadata_only */
   3,   /* field[3] = stale_allowed */
+  4,   /* field[4] = view */
   1,   /* field[1] = with_metadata */
 };
-static const ProtobufCIntRange kv__get_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange kv__get_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 3, 1 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor kv__get_request__descriptor =
 {
@@ -1671,14 +1761,14 @@ const ProtobufCMessageDescriptor kv__get_request__descriptor =
   "Kv__GetRequest",
   "kv",
   sizeof(Kv__GetRequest),
-  4,
+  5,
   kv__get_request__field_descriptors,
   kv__get_request__field_indices_by_name,
-  2,  kv__get_request__number_ranges,
+  1,  kv__get_request__number_ranges,
   (ProtobufCMessageInit) kv__get_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_response__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__get_response__field_descriptors[4] =
 {
   {
     "value",
@@ -1717,67 +1807,28 @@ static const ProtobufCFieldDescriptor kv__get_response__field_descriptors[7] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "version_time",
+    "version",
     4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Kv__GetResponse, version_time),
+    offsetof(Kv__GetResponse, version),
     NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version_writer",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetResponse, version_writer),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "expires_at_ms",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetResponse, expires_at_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "kind",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetResponse, kind),
-    &kv__record_kind__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned kv__get_response__field_indices_by_name[] = {
-  5,   /* field[5] = expires_at_ms */
-  6,   /* field[6] = kind */
   2,   /* field[2] = ttl_ms_remaining */
   0,   /* field[0] = value */
-  3,   /* field[3] = version_time */
-  4,   /* field[4] = version_writer */
+  3,   /* field[3] = version */
   1,   /* field[1] = was_found */
 };
 static const ProtobufCIntRange kv__get_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__get_response__descriptor =
 {
@@ -1787,14 +1838,91 @@ const ProtobufCMessageDescriptor kv__get_response__descriptor =
   "Kv__GetResponse",
   "kv",
   sizeof(Kv__GetResponse),
-  7,
+  4,
   kv__get_response__field_descriptors,
   kv__get_response__field_indices_by_name,
   1,  kv__get_response__number_ranges,
   (ProtobufCMessageInit) kv__get_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[13] =
+static const ProtobufCFieldDescriptor kv__call_id__field_descriptors[4] =
+{
+  {
+    "client",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CallId, client),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "number",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CallId, number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "first_open",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CallId, first_open),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "began_ms",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CallId, began_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__call_id__field_indices_by_name[] = {
+  3,   /* field[3] = began_ms */
+  0,   /* field[0] = client */
+  2,   /* field[2] = first_open */
+  1,   /* field[1] = number */
+};
+static const ProtobufCIntRange kv__call_id__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__call_id__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.CallId",
+  "CallId",
+  "Kv__CallId",
+  "kv",
+  sizeof(Kv__CallId),
+  4,
+  kv__call_id__field_descriptors,
+  kv__call_id__field_indices_by_name,
+  1,  kv__call_id__number_ranges,
+  (ProtobufCMessageInit) kv__call_id__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[9] =
 {
   {
     "key",
@@ -1845,92 +1973,20 @@ static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[13] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "version_time",
+    "call",
     5,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, version_time),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version_writer",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, version_writer),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "expires_at_ms",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, expires_at_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "if_absent",
-    9,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, if_absent),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "if_version_time",
-    10,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, if_version_time),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "if_version_writer",
-    11,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, if_version_writer),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "with_version",
-    12,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, with_version),
-    NULL,
+    offsetof(Kv__SetRequest, call),
+    &kv__call_id__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "durability",
-    13,
+    6,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_ENUM,
     0,   /* quantifier_offset */
@@ -1941,12 +1997,36 @@ static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[13] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "in_doubt_ms",
-    14,
+    "if_version",
+    7,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, in_doubt_ms),
+    offsetof(Kv__SetRequest, if_version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "if_absent",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__SetRequest, if_absent),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_version",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__SetRequest, with_version),
     NULL,
     NULL,
     0,             /* flags */
@@ -1954,25 +2034,20 @@ static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[13] =
   },
 };
 static const unsigned kv__set_request__field_indices_by_name[] = {
-  11,   /* field[11] = durability */
-  6,   /* field[6] = expires_at_ms */
+  4,   /* field[4] = call */
+  5,   /* field[5] = durability */
   7,   /* field[7] = if_absent */
-  8,   /* field[8] = if_version_time */
-  9,   /* field[9] = if_version_writer */
-  12,   /* field[12] = in_doubt_ms */
+  6,   /* field[6] = if_version */
   0,   /* field[0] = key */
   2,   /* field[2] = ttl_ms */
   1,   /* field[1] = value */
-  4,   /* field[4] = version_time */
-  5,   /* field[5] = version_writer */
   3,   /* field[3] = view */
-  10,   /* field[10] = with_version */
+  8,   /* field[8] = with_version */
 };
-static const ProtobufCIntRange kv__set_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange kv__set_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 9, 7 },
-  { 0, 13 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor kv__set_request__descriptor =
 {
@@ -1982,42 +2057,18 @@ const ProtobufCMessageDescriptor kv__set_request__descriptor =
   "Kv__SetRequest",
   "kv",
   sizeof(Kv__SetRequest),
-  13,
+  9,
   kv__set_request__field_descriptors,
   kv__set_request__field_indices_by_name,
-  2,  kv__set_request__number_ranges,
+  1,  kv__set_request__number_ranges,
   (ProtobufCMessageInit) kv__set_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__set_response__field_descriptors[5] =
+static const ProtobufCFieldDescriptor kv__set_response__field_descriptors[2] =
 {
   {
-    "current_version_time",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__SetResponse, current_version_time),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "current_version_writer",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__SetResponse, current_version_writer),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "condition_failed",
-    3,
+    1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
@@ -2028,24 +2079,12 @@ static const ProtobufCFieldDescriptor kv__set_response__field_descriptors[5] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "version_time",
-    4,
+    "version",
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Kv__SetResponse, version_time),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version_writer",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__SetResponse, version_writer),
+    offsetof(Kv__SetResponse, version),
     NULL,
     NULL,
     0,             /* flags */
@@ -2053,16 +2092,13 @@ static const ProtobufCFieldDescriptor kv__set_response__field_descriptors[5] =
   },
 };
 static const unsigned kv__set_response__field_indices_by_name[] = {
-  2,   /* field[2] = condition_failed */
-  0,   /* field[0] = current_version_time */
-  1,   /* field[1] = current_version_writer */
-  3,   /* field[3] = version_time */
-  4,   /* field[4] = version_writer */
+  0,   /* field[0] = condition_failed */
+  1,   /* field[1] = version */
 };
 static const ProtobufCIntRange kv__set_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor kv__set_response__descriptor =
 {
@@ -2072,14 +2108,52 @@ const ProtobufCMessageDescriptor kv__set_response__descriptor =
   "Kv__SetResponse",
   "kv",
   sizeof(Kv__SetResponse),
-  5,
+  2,
   kv__set_response__field_descriptors,
   kv__set_response__field_indices_by_name,
   1,  kv__set_response__number_ranges,
   (ProtobufCMessageInit) kv__set_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor kv__replicate_set_response__field_descriptors[1] =
+{
+  {
+    "taken",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReplicateSetResponse, taken),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__replicate_set_response__field_indices_by_name[] = {
+  0,   /* field[0] = taken */
+};
+static const ProtobufCIntRange kv__replicate_set_response__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor kv__replicate_set_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ReplicateSetResponse",
+  "ReplicateSetResponse",
+  "Kv__ReplicateSetResponse",
+  "kv",
+  sizeof(Kv__ReplicateSetResponse),
+  1,
+  kv__replicate_set_response__field_descriptors,
+  kv__replicate_set_response__field_indices_by_name,
+  1,  kv__replicate_set_response__number_ranges,
+  (ProtobufCMessageInit) kv__replicate_set_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[5] =
 {
   {
     "key",
@@ -2095,7 +2169,7 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[8] =
   },
   {
     "view",
-    4,
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
@@ -2106,56 +2180,20 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[8] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "version_time",
-    5,
+    "call",
+    3,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Kv__DeleteRequest, version_time),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version_writer",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__DeleteRequest, version_writer),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "if_version_time",
-    10,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__DeleteRequest, if_version_time),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "if_version_writer",
-    11,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__DeleteRequest, if_version_writer),
-    NULL,
+    offsetof(Kv__DeleteRequest, call),
+    &kv__call_id__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "durability",
-    13,
+    4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_ENUM,
     0,   /* quantifier_offset */
@@ -2166,12 +2204,12 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[8] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "in_doubt_ms",
-    14,
+    "if_version",
+    5,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Kv__DeleteRequest, in_doubt_ms),
+    offsetof(Kv__DeleteRequest, if_version),
     NULL,
     NULL,
     0,             /* flags */
@@ -2179,22 +2217,16 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[8] =
   },
 };
 static const unsigned kv__delete_request__field_indices_by_name[] = {
-  6,   /* field[6] = durability */
-  4,   /* field[4] = if_version_time */
-  5,   /* field[5] = if_version_writer */
-  7,   /* field[7] = in_doubt_ms */
+  2,   /* field[2] = call */
+  3,   /* field[3] = durability */
+  4,   /* field[4] = if_version */
   0,   /* field[0] = key */
-  2,   /* field[2] = version_time */
-  3,   /* field[3] = version_writer */
   1,   /* field[1] = view */
 };
-static const ProtobufCIntRange kv__delete_request__number_ranges[4 + 1] =
+static const ProtobufCIntRange kv__delete_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 4, 1 },
-  { 10, 4 },
-  { 13, 6 },
-  { 0, 8 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor kv__delete_request__descriptor =
 {
@@ -2204,42 +2236,18 @@ const ProtobufCMessageDescriptor kv__delete_request__descriptor =
   "Kv__DeleteRequest",
   "kv",
   sizeof(Kv__DeleteRequest),
-  8,
+  5,
   kv__delete_request__field_descriptors,
   kv__delete_request__field_indices_by_name,
-  4,  kv__delete_request__number_ranges,
+  1,  kv__delete_request__number_ranges,
   (ProtobufCMessageInit) kv__delete_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__delete_response__field_descriptors[3] =
+static const ProtobufCFieldDescriptor kv__delete_response__field_descriptors[2] =
 {
   {
-    "current_version_time",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__DeleteResponse, current_version_time),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "current_version_writer",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__DeleteResponse, current_version_writer),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "condition_failed",
-    3,
+    1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
@@ -2249,16 +2257,27 @@ static const ProtobufCFieldDescriptor kv__delete_response__field_descriptors[3] 
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "version",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DeleteResponse, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__delete_response__field_indices_by_name[] = {
-  2,   /* field[2] = condition_failed */
-  0,   /* field[0] = current_version_time */
-  1,   /* field[1] = current_version_writer */
+  0,   /* field[0] = condition_failed */
+  1,   /* field[1] = version */
 };
 static const ProtobufCIntRange kv__delete_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor kv__delete_response__descriptor =
 {
@@ -2268,11 +2287,80 @@ const ProtobufCMessageDescriptor kv__delete_response__descriptor =
   "Kv__DeleteResponse",
   "kv",
   sizeof(Kv__DeleteResponse),
-  3,
+  2,
   kv__delete_response__field_descriptors,
   kv__delete_response__field_indices_by_name,
   1,  kv__delete_response__number_ranges,
   (ProtobufCMessageInit) kv__delete_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__raise_versions_request__field_descriptors[2] =
+{
+  {
+    "shard",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RaiseVersionsRequest, shard),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "above",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RaiseVersionsRequest, above),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__raise_versions_request__field_indices_by_name[] = {
+  1,   /* field[1] = above */
+  0,   /* field[0] = shard */
+};
+static const ProtobufCIntRange kv__raise_versions_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.RaiseVersionsRequest",
+  "RaiseVersionsRequest",
+  "Kv__RaiseVersionsRequest",
+  "kv",
+  sizeof(Kv__RaiseVersionsRequest),
+  2,
+  kv__raise_versions_request__field_descriptors,
+  kv__raise_versions_request__field_indices_by_name,
+  1,  kv__raise_versions_request__number_ranges,
+  (ProtobufCMessageInit) kv__raise_versions_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+#define kv__raise_versions_response__field_descriptors NULL
+#define kv__raise_versions_response__field_indices_by_name NULL
+#define kv__raise_versions_response__number_ranges NULL
+const ProtobufCMessageDescriptor kv__raise_versions_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.RaiseVersionsResponse",
+  "RaiseVersionsResponse",
+  "Kv__RaiseVersionsResponse",
+  "kv",
+  sizeof(Kv__RaiseVersionsResponse),
+  0,
+  kv__raise_versions_response__field_descriptors,
+  kv__raise_versions_response__field_indices_by_name,
+  0,  kv__raise_versions_response__number_ranges,
+  (ProtobufCMessageInit) kv__raise_versions_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_descriptors[4] =
@@ -2314,23 +2402,23 @@ static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "with_tombstones",
+    "copy",
     4,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Kv__GetShardContentsRequest, with_tombstones),
-    NULL,
+    offsetof(Kv__GetShardContentsRequest, copy),
+    &kv__shard_copy__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned kv__get_shard_contents_request__field_indices_by_name[] = {
+  3,   /* field[3] = copy */
   2,   /* field[2] = max_page_bytes */
   1,   /* field[1] = page_token */
   0,   /* field[0] = shard */
-  3,   /* field[3] = with_tombstones */
 };
 static const ProtobufCIntRange kv__get_shard_contents_request__number_ranges[1 + 1] =
 {
@@ -2352,7 +2440,116 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor =
   (ProtobufCMessageInit) kv__get_shard_contents_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_shard_contents_response__get_shard_value__field_descriptors[7] =
+static const ProtobufCEnumValue kv__shard_copy__part__enum_values_by_number[4] =
+{
+  { "RECORDS", "KV__SHARD_COPY__PART__RECORDS", 0 },
+  { "DIGESTS", "KV__SHARD_COPY__PART__DIGESTS", 1 },
+  { "CALLS", "KV__SHARD_COPY__PART__CALLS", 2 },
+  { "DISK", "KV__SHARD_COPY__PART__DISK", 3 },
+};
+static const ProtobufCIntRange kv__shard_copy__part__value_ranges[] = {
+{0, 0},{0, 4}
+};
+static const ProtobufCEnumValueIndex kv__shard_copy__part__enum_values_by_name[4] =
+{
+  { "CALLS", 2 },
+  { "DIGESTS", 1 },
+  { "DISK", 3 },
+  { "RECORDS", 0 },
+};
+const ProtobufCEnumDescriptor kv__shard_copy__part__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "kv.ShardCopy.Part",
+  "Part",
+  "Kv__ShardCopy__Part",
+  "kv",
+  4,
+  kv__shard_copy__part__enum_values_by_number,
+  4,
+  kv__shard_copy__part__enum_values_by_name,
+  1,
+  kv__shard_copy__part__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCFieldDescriptor kv__shard_copy__field_descriptors[4] =
+{
+  {
+    "part",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ShardCopy, part),
+    &kv__shard_copy__part__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "view",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ShardCopy, view),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "since",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ShardCopy, since),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "buckets",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ShardCopy, buckets),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__shard_copy__field_indices_by_name[] = {
+  3,   /* field[3] = buckets */
+  0,   /* field[0] = part */
+  2,   /* field[2] = since */
+  1,   /* field[1] = view */
+};
+static const ProtobufCIntRange kv__shard_copy__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__shard_copy__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ShardCopy",
+  "ShardCopy",
+  "Kv__ShardCopy",
+  "kv",
+  sizeof(Kv__ShardCopy),
+  4,
+  kv__shard_copy__field_descriptors,
+  kv__shard_copy__field_indices_by_name,
+  1,  kv__shard_copy__number_ranges,
+  (ProtobufCMessageInit) kv__shard_copy__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_shard_contents_response__get_shard_value__field_descriptors[5] =
 {
   {
     "key",
@@ -2391,67 +2588,41 @@ static const ProtobufCFieldDescriptor kv__get_shard_contents_response__get_shard
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "version_time",
+    "version",
     4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Kv__GetShardContentsResponse__GetShardValue, version_time),
+    offsetof(Kv__GetShardContentsResponse__GetShardValue, version),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "version_writer",
+    "deleted",
     5,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
+    PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Kv__GetShardContentsResponse__GetShardValue, version_writer),
+    offsetof(Kv__GetShardContentsResponse__GetShardValue, deleted),
     NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "expires_at_ms",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetShardContentsResponse__GetShardValue, expires_at_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "kind",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetShardContentsResponse__GetShardValue, kind),
-    &kv__record_kind__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned kv__get_shard_contents_response__get_shard_value__field_indices_by_name[] = {
-  5,   /* field[5] = expires_at_ms */
+  4,   /* field[4] = deleted */
   0,   /* field[0] = key */
-  6,   /* field[6] = kind */
   2,   /* field[2] = ttl_ms_remaining */
   1,   /* field[1] = value */
-  3,   /* field[3] = version_time */
-  4,   /* field[4] = version_writer */
+  3,   /* field[3] = version */
 };
 static const ProtobufCIntRange kv__get_shard_contents_response__get_shard_value__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor kv__get_shard_contents_response__get_shard_value__descriptor =
 {
@@ -2461,14 +2632,14 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_response__get_shard_valu
   "Kv__GetShardContentsResponse__GetShardValue",
   "kv",
   sizeof(Kv__GetShardContentsResponse__GetShardValue),
-  7,
+  5,
   kv__get_shard_contents_response__get_shard_value__field_descriptors,
   kv__get_shard_contents_response__get_shard_value__field_indices_by_name,
   1,  kv__get_shard_contents_response__get_shard_value__number_ranges,
   (ProtobufCMessageInit) kv__get_shard_contents_response__get_shard_value__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_shard_contents_response__field_descriptors[2] =
+static const ProtobufCFieldDescriptor kv__get_shard_contents_response__field_descriptors[6] =
 {
   {
     "values",
@@ -2494,15 +2665,67 @@ static const ProtobufCFieldDescriptor kv__get_shard_contents_response__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "horizon",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetShardContentsResponse, horizon),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "digests",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Kv__GetShardContentsResponse, n_digests),
+    offsetof(Kv__GetShardContentsResponse, digests),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "calls",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetShardContentsResponse, calls),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "wall_ms",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetShardContentsResponse, wall_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_shard_contents_response__field_indices_by_name[] = {
+  4,   /* field[4] = calls */
+  3,   /* field[3] = digests */
+  2,   /* field[2] = horizon */
   1,   /* field[1] = next_page_token */
   0,   /* field[0] = values */
+  5,   /* field[5] = wall_ms */
 };
 static const ProtobufCIntRange kv__get_shard_contents_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor kv__get_shard_contents_response__descriptor =
 {
@@ -2512,7 +2735,7 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_response__descriptor =
   "Kv__GetShardContentsResponse",
   "kv",
   sizeof(Kv__GetShardContentsResponse),
-  2,
+  6,
   kv__get_shard_contents_response__field_descriptors,
   kv__get_shard_contents_response__field_indices_by_name,
   1,  kv__get_shard_contents_response__number_ranges,
@@ -3277,7 +3500,7 @@ const ProtobufCMessageDescriptor kv__hello__descriptor =
   (ProtobufCMessageInit) kv__hello__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__error__field_descriptors[3] =
+static const ProtobufCFieldDescriptor kv__error__field_descriptors[4] =
 {
   {
     "message",
@@ -3315,8 +3538,21 @@ static const ProtobufCFieldDescriptor kv__error__field_descriptors[3] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "call_floor_ms",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Error, call_floor_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__error__field_indices_by_name[] = {
+  3,   /* field[3] = call_floor_ms */
   0,   /* field[0] = message */
   1,   /* field[1] = server_time_ms */
   2,   /* field[2] = view */
@@ -3324,7 +3560,7 @@ static const unsigned kv__error__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__error__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__error__descriptor =
 {
@@ -3334,7 +3570,7 @@ const ProtobufCMessageDescriptor kv__error__descriptor =
   "Kv__Error",
   "kv",
   sizeof(Kv__Error),
-  3,
+  4,
   kv__error__field_descriptors,
   kv__error__field_indices_by_name,
   1,  kv__error__number_ranges,
@@ -3786,135 +4022,6 @@ const ProtobufCMessageDescriptor kv__member__descriptor =
   (ProtobufCMessageInit) kv__member__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__record__field_descriptors[8] =
-{
-  {
-    "key",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Record, key),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "value",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Record, value),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version_time",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Record, version_time),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version_writer",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Record, version_writer),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "ttl_ms",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Record, ttl_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "expires_at_ms",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Record, expires_at_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "kind",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Record, kind),
-    &kv__record_kind__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "committed",
-    8,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Record, committed),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__record__field_indices_by_name[] = {
-  7,   /* field[7] = committed */
-  5,   /* field[5] = expires_at_ms */
-  0,   /* field[0] = key */
-  6,   /* field[6] = kind */
-  4,   /* field[4] = ttl_ms */
-  1,   /* field[1] = value */
-  2,   /* field[2] = version_time */
-  3,   /* field[3] = version_writer */
-};
-static const ProtobufCIntRange kv__record__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 8 }
-};
-const ProtobufCMessageDescriptor kv__record__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.Record",
-  "Record",
-  "Kv__Record",
-  "kv",
-  sizeof(Kv__Record),
-  8,
-  kv__record__field_descriptors,
-  kv__record__field_indices_by_name,
-  1,  kv__record__number_ranges,
-  (ProtobufCMessageInit) kv__record__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
 static const ProtobufCFieldDescriptor kv__introduce_request__field_descriptors[5] =
 {
   {
@@ -4352,195 +4459,67 @@ const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
   (ProtobufCMessageInit) kv__heartbeat_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__store_request__entry__field_descriptors[3] =
+static const ProtobufCFieldDescriptor kv__store_request__field_descriptors[4] =
 {
   {
-    "shard",
+    "runs",
     1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest__Entry, shard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "view",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest__Entry, view),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "record",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest__Entry, record),
-    &kv__record__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__store_request__entry__field_indices_by_name[] = {
-  2,   /* field[2] = record */
-  0,   /* field[0] = shard */
-  1,   /* field[1] = view */
-};
-static const ProtobufCIntRange kv__store_request__entry__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor kv__store_request__entry__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.StoreRequest.Entry",
-  "Entry",
-  "Kv__StoreRequest__Entry",
-  "kv",
-  sizeof(Kv__StoreRequest__Entry),
-  3,
-  kv__store_request__entry__field_descriptors,
-  kv__store_request__entry__field_indices_by_name,
-  1,  kv__store_request__entry__number_ranges,
-  (ProtobufCMessageInit) kv__store_request__entry__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__store_request__committed__field_descriptors[4] =
-{
-  {
-    "shard",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest__Committed, shard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "key",
-    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest__Committed, key),
+    offsetof(Kv__StoreRequest, runs),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "version_time",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest__Committed, version_time),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version_writer",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest__Committed, version_writer),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__store_request__committed__field_indices_by_name[] = {
-  1,   /* field[1] = key */
-  0,   /* field[0] = shard */
-  2,   /* field[2] = version_time */
-  3,   /* field[3] = version_writer */
-};
-static const ProtobufCIntRange kv__store_request__committed__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 4 }
-};
-const ProtobufCMessageDescriptor kv__store_request__committed__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.StoreRequest.Committed",
-  "Committed",
-  "Kv__StoreRequest__Committed",
-  "kv",
-  sizeof(Kv__StoreRequest__Committed),
-  4,
-  kv__store_request__committed__field_descriptors,
-  kv__store_request__committed__field_indices_by_name,
-  1,  kv__store_request__committed__number_ranges,
-  (ProtobufCMessageInit) kv__store_request__committed__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__store_request__field_descriptors[3] =
-{
-  {
-    "entries",
-    1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__StoreRequest, n_entries),
-    offsetof(Kv__StoreRequest, entries),
-    &kv__store_request__entry__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "committed",
+    "now_ms",
     2,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__StoreRequest, n_committed),
-    offsetof(Kv__StoreRequest, committed),
-    &kv__store_request__committed__descriptor,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__StoreRequest, now_ms),
+    NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "durable",
+    "flush",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest, durable),
+    offsetof(Kv__StoreRequest, flush),
     NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "views",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__StoreRequest, n_views),
+    offsetof(Kv__StoreRequest, views),
+    &kv__registry_entry__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned kv__store_request__field_indices_by_name[] = {
-  1,   /* field[1] = committed */
-  2,   /* field[2] = durable */
-  0,   /* field[0] = entries */
+  2,   /* field[2] = flush */
+  1,   /* field[1] = now_ms */
+  0,   /* field[0] = runs */
+  3,   /* field[3] = views */
 };
 static const ProtobufCIntRange kv__store_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__store_request__descriptor =
 {
@@ -4550,7 +4529,7 @@ const ProtobufCMessageDescriptor kv__store_request__descriptor =
   "Kv__StoreRequest",
   "kv",
   sizeof(Kv__StoreRequest),
-  3,
+  4,
   kv__store_request__field_descriptors,
   kv__store_request__field_indices_by_name,
   1,  kv__store_request__number_ranges,
@@ -4560,20 +4539,20 @@ const ProtobufCMessageDescriptor kv__store_request__descriptor =
 static const ProtobufCFieldDescriptor kv__store_response__field_descriptors[1] =
 {
   {
-    "refused",
+    "positions",
     1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_UINT32,
-    offsetof(Kv__StoreResponse, n_refused),
-    offsetof(Kv__StoreResponse, refused),
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__StoreResponse, positions),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned kv__store_response__field_indices_by_name[] = {
-  0,   /* field[0] = refused */
+  0,   /* field[0] = positions */
 };
 static const ProtobufCIntRange kv__store_response__number_ranges[1 + 1] =
 {
@@ -4595,7 +4574,7 @@ const ProtobufCMessageDescriptor kv__store_response__descriptor =
   (ProtobufCMessageInit) kv__store_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__resolve_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor kv__gather_request__field_descriptors[4] =
 {
   {
     "shard",
@@ -4603,7 +4582,7 @@ static const ProtobufCFieldDescriptor kv__resolve_request__field_descriptors[4] 
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_INT32,
     0,   /* quantifier_offset */
-    offsetof(Kv__ResolveRequest, shard),
+    offsetof(Kv__GatherRequest, shard),
     NULL,
     NULL,
     0,             /* flags */
@@ -4615,349 +4594,113 @@ static const ProtobufCFieldDescriptor kv__resolve_request__field_descriptors[4] 
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Kv__ResolveRequest, view),
+    offsetof(Kv__GatherRequest, view),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "key",
+    "after",
     3,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
+    PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Kv__ResolveRequest, key),
+    offsetof(Kv__GatherRequest, after),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "max_value_bytes",
+    "views",
     4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ResolveRequest, max_value_bytes),
-    NULL,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GatherRequest, n_views),
+    offsetof(Kv__GatherRequest, views),
+    &kv__registry_entry__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned kv__resolve_request__field_indices_by_name[] = {
-  2,   /* field[2] = key */
-  3,   /* field[3] = max_value_bytes */
+static const unsigned kv__gather_request__field_indices_by_name[] = {
+  2,   /* field[2] = after */
   0,   /* field[0] = shard */
   1,   /* field[1] = view */
+  3,   /* field[3] = views */
 };
-static const ProtobufCIntRange kv__resolve_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__gather_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 4 }
 };
-const ProtobufCMessageDescriptor kv__resolve_request__descriptor =
+const ProtobufCMessageDescriptor kv__gather_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.ResolveRequest",
-  "ResolveRequest",
-  "Kv__ResolveRequest",
+  "kv.GatherRequest",
+  "GatherRequest",
+  "Kv__GatherRequest",
   "kv",
-  sizeof(Kv__ResolveRequest),
+  sizeof(Kv__GatherRequest),
   4,
-  kv__resolve_request__field_descriptors,
-  kv__resolve_request__field_indices_by_name,
-  1,  kv__resolve_request__number_ranges,
-  (ProtobufCMessageInit) kv__resolve_request__init,
+  kv__gather_request__field_descriptors,
+  kv__gather_request__field_indices_by_name,
+  1,  kv__gather_request__number_ranges,
+  (ProtobufCMessageInit) kv__gather_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__resolve_response__field_descriptors[2] =
+static const ProtobufCFieldDescriptor kv__gather_response__field_descriptors[2] =
 {
   {
-    "record",
+    "entries",
     1,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
+    PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Kv__ResolveResponse, record),
-    &kv__record__descriptor,
+    offsetof(Kv__GatherResponse, entries),
+    NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "omitted_bytes",
+    "now_ms",
     2,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Kv__ResolveResponse, omitted_bytes),
+    offsetof(Kv__GatherResponse, now_ms),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned kv__resolve_response__field_indices_by_name[] = {
-  1,   /* field[1] = omitted_bytes */
-  0,   /* field[0] = record */
+static const unsigned kv__gather_response__field_indices_by_name[] = {
+  0,   /* field[0] = entries */
+  1,   /* field[1] = now_ms */
 };
-static const ProtobufCIntRange kv__resolve_response__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__gather_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor kv__resolve_response__descriptor =
+const ProtobufCMessageDescriptor kv__gather_response__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.ResolveResponse",
-  "ResolveResponse",
-  "Kv__ResolveResponse",
+  "kv.GatherResponse",
+  "GatherResponse",
+  "Kv__GatherResponse",
   "kv",
-  sizeof(Kv__ResolveResponse),
+  sizeof(Kv__GatherResponse),
   2,
-  kv__resolve_response__field_descriptors,
-  kv__resolve_response__field_indices_by_name,
-  1,  kv__resolve_response__number_ranges,
-  (ProtobufCMessageInit) kv__resolve_response__init,
+  kv__gather_response__field_descriptors,
+  kv__gather_response__field_indices_by_name,
+  1,  kv__gather_response__number_ranges,
+  (ProtobufCMessageInit) kv__gather_response__init,
   NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__copy_request__field_descriptors[8] =
-{
-  {
-    "shard",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__CopyRequest, shard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "view",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__CopyRequest, view),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "page_token",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__CopyRequest, page_token),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "max_page_bytes",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__CopyRequest, max_page_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "recovered",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__CopyRequest, recovered),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "since",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__CopyRequest, since),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "buckets",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__CopyRequest, buckets),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "only_digests",
-    8,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__CopyRequest, only_digests),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__copy_request__field_indices_by_name[] = {
-  6,   /* field[6] = buckets */
-  3,   /* field[3] = max_page_bytes */
-  7,   /* field[7] = only_digests */
-  2,   /* field[2] = page_token */
-  4,   /* field[4] = recovered */
-  0,   /* field[0] = shard */
-  5,   /* field[5] = since */
-  1,   /* field[1] = view */
-};
-static const ProtobufCIntRange kv__copy_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 8 }
-};
-const ProtobufCMessageDescriptor kv__copy_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.CopyRequest",
-  "CopyRequest",
-  "Kv__CopyRequest",
-  "kv",
-  sizeof(Kv__CopyRequest),
-  8,
-  kv__copy_request__field_descriptors,
-  kv__copy_request__field_indices_by_name,
-  1,  kv__copy_request__number_ranges,
-  (ProtobufCMessageInit) kv__copy_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__copy_response__field_descriptors[4] =
-{
-  {
-    "records",
-    1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__CopyResponse, n_records),
-    offsetof(Kv__CopyResponse, records),
-    &kv__record__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "next_page_token",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__CopyResponse, next_page_token),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "dropped_time",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__CopyResponse, dropped_time),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "digests",
-    4,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_FIXED64,
-    offsetof(Kv__CopyResponse, n_digests),
-    offsetof(Kv__CopyResponse, digests),
-    NULL,
-    NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__copy_response__field_indices_by_name[] = {
-  3,   /* field[3] = digests */
-  2,   /* field[2] = dropped_time */
-  1,   /* field[1] = next_page_token */
-  0,   /* field[0] = records */
-};
-static const ProtobufCIntRange kv__copy_response__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 4 }
-};
-const ProtobufCMessageDescriptor kv__copy_response__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.CopyResponse",
-  "CopyResponse",
-  "Kv__CopyResponse",
-  "kv",
-  sizeof(Kv__CopyResponse),
-  4,
-  kv__copy_response__field_descriptors,
-  kv__copy_response__field_indices_by_name,
-  1,  kv__copy_response__number_ranges,
-  (ProtobufCMessageInit) kv__copy_response__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCEnumValue kv__record_kind__enum_values_by_number[3] =
-{
-  { "LIVE", "KV__RECORD_KIND__LIVE", 0 },
-  { "DELETED", "KV__RECORD_KIND__DELETED", 1 },
-  { "EXPIRED", "KV__RECORD_KIND__EXPIRED", 2 },
-};
-static const ProtobufCIntRange kv__record_kind__value_ranges[] = {
-{0, 0},{0, 3}
-};
-static const ProtobufCEnumValueIndex kv__record_kind__enum_values_by_name[3] =
-{
-  { "DELETED", 1 },
-  { "EXPIRED", 2 },
-  { "LIVE", 0 },
-};
-const ProtobufCEnumDescriptor kv__record_kind__descriptor =
-{
-  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
-  "kv.RecordKind",
-  "RecordKind",
-  "Kv__RecordKind",
-  "kv",
-  3,
-  kv__record_kind__enum_values_by_number,
-  3,
-  kv__record_kind__enum_values_by_name,
-  1,
-  kv__record_kind__value_ranges,
-  NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
 static const ProtobufCEnumValue kv__durability__enum_values_by_number[4] =
 {
@@ -5025,7 +4768,7 @@ const ProtobufCEnumDescriptor kv__shard_state__descriptor =
   kv__shard_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor kv__kv__method_descriptors[9] =
+static const ProtobufCMethodDescriptor kv__kv__method_descriptors[11] =
 {
   { "Get", &kv__get_request__descriptor, &kv__get_response__descriptor },
   { "Set", &kv__set_request__descriptor, &kv__set_response__descriptor },
@@ -5036,6 +4779,8 @@ static const ProtobufCMethodDescriptor kv__kv__method_descriptors[9] =
   { "GetView", &kv__get_view_request__descriptor, &kv__view__descriptor },
   { "Recover", &kv__recover_request__descriptor, &kv__recover_response__descriptor },
   { "Authenticate", &kv__authenticate_request__descriptor, &kv__authenticate_response__descriptor },
+  { "ReplicateSet", &kv__set_request__descriptor, &kv__replicate_set_response__descriptor },
+  { "RaiseVersions", &kv__raise_versions_request__descriptor, &kv__raise_versions_response__descriptor },
 };
 const unsigned kv__kv__method_indices_by_name[] = {
   8,        /* Authenticate */
@@ -5045,7 +4790,9 @@ const unsigned kv__kv__method_indices_by_name[] = {
   5,        /* GetShardMap */
   4,        /* GetStatus */
   6,        /* GetView */
+  10,        /* RaiseVersions */
   7,        /* Recover */
+  9,        /* ReplicateSet */
   1         /* Set */
 };
 const ProtobufCServiceDescriptor kv__kv__descriptor =
@@ -5055,7 +4802,7 @@ const ProtobufCServiceDescriptor kv__kv__descriptor =
   "Kv",
   "Kv__Kv",
   "kv",
-  9,
+  11,
   kv__kv__method_descriptors,
   kv__kv__method_indices_by_name
 };
@@ -5131,6 +4878,22 @@ void kv__kv__authenticate(ProtobufCService *service,
   assert(service->descriptor == &kv__kv__descriptor);
   service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void kv__kv__replicate_set(ProtobufCService *service,
+                           const Kv__SetRequest *input,
+                           Kv__ReplicateSetResponse_Closure closure,
+                           void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__raise_versions(ProtobufCService *service,
+                            const Kv__RaiseVersionsRequest *input,
+                            Kv__RaiseVersionsResponse_Closure closure,
+                            void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void kv__kv__init (Kv__Kv_Service *service,
                    Kv__Kv_ServiceDestroy destroy)
 {
@@ -5138,21 +4901,19 @@ void kv__kv__init (Kv__Kv_Service *service,
                                      &kv__kv__descriptor,
                                      (ProtobufCServiceDestroy) destroy);
 }
-static const ProtobufCMethodDescriptor kv__peer__method_descriptors[6] =
+static const ProtobufCMethodDescriptor kv__peer__method_descriptors[5] =
 {
   { "Introduce", &kv__introduce_request__descriptor, &kv__introduce_response__descriptor },
   { "Heartbeat", &kv__heartbeat_request__descriptor, &kv__heartbeat_response__descriptor },
   { "Store", &kv__store_request__descriptor, &kv__store_response__descriptor },
-  { "Resolve", &kv__resolve_request__descriptor, &kv__resolve_response__descriptor },
-  { "Gather", &kv__copy_request__descriptor, &kv__copy_response__descriptor },
-  { "Copy", &kv__copy_request__descriptor, &kv__copy_response__descriptor },
+  { "Gather", &kv__gather_request__descriptor, &kv__gather_response__descriptor },
+  { "PassOn", &kv__set_request__descriptor, &kv__set_response__descriptor },
 };
 const unsigned kv__peer__method_indices_by_name[] = {
-  5,        /* Copy */
-  4,        /* Gather */
+  3,        /* Gather */
   1,        /* Heartbeat */
   0,        /* Introduce */
-  3,        /* Resolve */
+  4,        /* PassOn */
   2         /* Store */
 };
 const ProtobufCServiceDescriptor kv__peer__descriptor =
@@ -5162,7 +4923,7 @@ const ProtobufCServiceDescriptor kv__peer__descriptor =
   "Peer",
   "Kv__Peer",
   "kv",
-  6,
+  5,
   kv__peer__method_descriptors,
   kv__peer__method_indices_by_name
 };
@@ -5190,29 +4951,21 @@ void kv__peer__store(ProtobufCService *service,
   assert(service->descriptor == &kv__peer__descriptor);
   service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__peer__resolve(ProtobufCService *service,
-                       const Kv__ResolveRequest *input,
-                       Kv__ResolveResponse_Closure closure,
-                       void *closure_data)
+void kv__peer__gather(ProtobufCService *service,
+                      const Kv__GatherRequest *input,
+                      Kv__GatherResponse_Closure closure,
+                      void *closure_data)
 {
   assert(service->descriptor == &kv__peer__descriptor);
   service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__peer__gather(ProtobufCService *service,
-                      const Kv__CopyRequest *input,
-                      Kv__CopyResponse_Closure closure,
-                      void *closure_data)
+void kv__peer__pass_on(ProtobufCService *service,
+                       const Kv__SetRequest *input,
+                       Kv__SetResponse_Closure closure,
+                       void *closure_data)
 {
   assert(service->descriptor == &kv__peer__descriptor);
   service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__peer__copy(ProtobufCService *service,
-                    const Kv__CopyRequest *input,
-                    Kv__CopyResponse_Closure closure,
-                    void *closure_data)
-{
-  assert(service->descriptor == &kv__peer__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__peer__init (Kv__Peer_Service *service,
                      Kv__Peer_ServiceDestroy destroy)

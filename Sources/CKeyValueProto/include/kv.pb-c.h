@@ -17,11 +17,16 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Kv__GetRequest Kv__GetRequest;
 typedef struct Kv__GetResponse Kv__GetResponse;
+typedef struct Kv__CallId Kv__CallId;
 typedef struct Kv__SetRequest Kv__SetRequest;
 typedef struct Kv__SetResponse Kv__SetResponse;
+typedef struct Kv__ReplicateSetResponse Kv__ReplicateSetResponse;
 typedef struct Kv__DeleteRequest Kv__DeleteRequest;
 typedef struct Kv__DeleteResponse Kv__DeleteResponse;
+typedef struct Kv__RaiseVersionsRequest Kv__RaiseVersionsRequest;
+typedef struct Kv__RaiseVersionsResponse Kv__RaiseVersionsResponse;
 typedef struct Kv__GetShardContentsRequest Kv__GetShardContentsRequest;
+typedef struct Kv__ShardCopy Kv__ShardCopy;
 typedef struct Kv__GetShardContentsResponse Kv__GetShardContentsResponse;
 typedef struct Kv__GetShardContentsResponse__GetShardValue Kv__GetShardContentsResponse__GetShardValue;
 typedef struct Kv__GetStatusRequest Kv__GetStatusRequest;
@@ -39,33 +44,32 @@ typedef struct Kv__AuthenticateRequest Kv__AuthenticateRequest;
 typedef struct Kv__AuthenticateResponse Kv__AuthenticateResponse;
 typedef struct Kv__View Kv__View;
 typedef struct Kv__Member Kv__Member;
-typedef struct Kv__Record Kv__Record;
 typedef struct Kv__IntroduceRequest Kv__IntroduceRequest;
 typedef struct Kv__IntroduceResponse Kv__IntroduceResponse;
 typedef struct Kv__RegistryEntry Kv__RegistryEntry;
 typedef struct Kv__HeartbeatRequest Kv__HeartbeatRequest;
 typedef struct Kv__HeartbeatResponse Kv__HeartbeatResponse;
 typedef struct Kv__StoreRequest Kv__StoreRequest;
-typedef struct Kv__StoreRequest__Entry Kv__StoreRequest__Entry;
-typedef struct Kv__StoreRequest__Committed Kv__StoreRequest__Committed;
 typedef struct Kv__StoreResponse Kv__StoreResponse;
-typedef struct Kv__ResolveRequest Kv__ResolveRequest;
-typedef struct Kv__ResolveResponse Kv__ResolveResponse;
-typedef struct Kv__CopyRequest Kv__CopyRequest;
-typedef struct Kv__CopyResponse Kv__CopyResponse;
+typedef struct Kv__GatherRequest Kv__GatherRequest;
+typedef struct Kv__GatherResponse Kv__GatherResponse;
 
 
 /* --- enums --- */
 
-/*
- * What a stored record says about its key. Only a live one has a value.
- */
-typedef enum _Kv__RecordKind {
-  KV__RECORD_KIND__LIVE = 0,
-  KV__RECORD_KIND__DELETED = 1,
-  KV__RECORD_KIND__EXPIRED = 2
-    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__RECORD_KIND)
-} Kv__RecordKind;
+typedef enum _Kv__ShardCopy__Part {
+  /*
+   * Values, also those past their deadline, and tombstones.
+   */
+  KV__SHARD_COPY__PART__RECORDS = 0,
+  KV__SHARD_COPY__PART__DIGESTS = 1,
+  KV__SHARD_COPY__PART__CALLS = 2,
+  /*
+   * The records that the recipient found on its disk, for a shard that all members have lost from memory.
+   */
+  KV__SHARD_COPY__PART__DISK = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_COPY__PART)
+} Kv__ShardCopy__Part;
 /*
  * The least that a write needs of the disks. A server may give it more.
  */
@@ -120,7 +124,7 @@ struct  Kv__GetRequest
   ProtobufCMessage base;
   ProtobufCBinaryData key;
   /*
-   * Also return the remaining TTL, the version and the deadline.
+   * Also return the remaining time to live and the version.
    */
   protobuf_c_boolean with_metadata;
   /*
@@ -131,10 +135,14 @@ struct  Kv__GetRequest
    * The node's own record will do, whether or not it may be out of date.
    */
   protobuf_c_boolean stale_allowed;
+  /*
+   * 0 = a replica that cannot answer passes the request to the primary. Otherwise it answers with the view.
+   */
+  uint64_t view;
 };
 #define KV__GET_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_request__descriptor) \
-    , {0,NULL}, 0, 0, 0 }
+    , {0,NULL}, 0, 0, 0, 0 }
 
 
 struct  Kv__GetResponse
@@ -143,28 +151,52 @@ struct  Kv__GetResponse
   ProtobufCBinaryData value;
   protobuf_c_boolean was_found;
   /*
-   * The fields below are filled when the request asks for metadata.
+   * The fields below are filled when the key has a value and the request asks for metadata.
    * 0 = never expires; otherwise rounded up, at least 1.
    */
   int64_t ttl_ms_remaining;
   /*
-   * Both 0 = the key has no record.
+   * Grows with each write of the key, so it is a fencing token.
    */
-  uint64_t version_time;
-  uint64_t version_writer;
-  /*
-   * Milliseconds since 1970; 0 = never.
-   */
-  uint64_t expires_at_ms;
-  Kv__RecordKind kind;
+  uint64_t version;
 };
 #define KV__GET_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_response__descriptor) \
-    , {0,NULL}, 0, 0, 0, 0, 0, KV__RECORD_KIND__LIVE }
+    , {0,NULL}, 0, 0, 0 }
 
 
 /*
- * Answered when all replicas of the shard have the record.
+ * Names a write, so that it takes effect once however often it is sent. Every attempt has the same id.
+ */
+struct  Kv__CallId
+{
+  ProtobufCMessage base;
+  /*
+   * A random number of the client, not 0. A caller that knows no shards draws a new one for each call, and leaves the
+   * next two fields 0.
+   */
+  uint64_t client;
+  /*
+   * Counts the client's calls to this shard.
+   */
+  uint64_t number;
+  /*
+   * The least number that the client may still send to this shard; at most `number`. The shard forgets the calls
+   * below it, and refuses them.
+   */
+  uint64_t first_open;
+  /*
+   * When the call began, in milliseconds since 1970.
+   */
+  uint64_t began_ms;
+};
+#define KV__CALL_ID__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__call_id__descriptor) \
+    , 0, 0, 0, 0 }
+
+
+/*
+ * Answered when all replicas of the shard have the write.
  */
 struct  Kv__SetRequest
 {
@@ -172,97 +204,122 @@ struct  Kv__SetRequest
   ProtobufCBinaryData key;
   ProtobufCBinaryData value;
   /*
-   * What is left of the time to live when the request leaves. 0 = never expires. Negative = INVALID_ARGUMENT.
+   * Counts from the moment at which the primary executes the write. 0 = never expires. Negative = INVALID_ARGUMENT.
    */
   int64_t ttl_ms;
   /*
-   * The number of the view by which the client found the primary; 0 = none: any node of the shard takes the request to
-   * the primary; 1 = unknown: answer with the view.
+   * 0 = any replica takes the request to the primary. Otherwise a node that is not the primary answers with the view.
+   * A client sends the number of the view that it knows, or 1 if it knows none.
    */
   uint64_t view;
   /*
-   * The version, stamped once by the writing client and the same in every retry. Both 0: the server stamps.
+   * Missing = each request is a new write.
    */
-  uint64_t version_time;
-  uint64_t version_writer;
+  Kv__CallId *call;
+  Kv__Durability durability;
   /*
-   * The deadline by the client's clock, milliseconds since 1970; 0 = unknown. Replicas whose clocks agree with it keep
-   * it, so that theirs are equal.
+   * Conditions: the key must have a value of this version, or no value.
    */
-  uint64_t expires_at_ms;
-  /*
-   * Conditions: the key must have no value, or one of this version.
-   */
+  uint64_t if_version;
   protobuf_c_boolean if_absent;
-  uint64_t if_version_time;
-  uint64_t if_version_writer;
   /*
    * Return the version of the record.
    */
   protobuf_c_boolean with_version;
-  Kv__Durability durability;
-  /*
-   * Where an earlier attempt may have been executed: how long ago the call began; 0 = there was none. It lets the
-   * primary tell a write that was overwritten meanwhile from one that has not happened.
-   */
-  uint32_t in_doubt_ms;
 };
 #define KV__SET_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__set_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0, KV__DURABILITY__OF_SERVER, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__OF_SERVER, 0, 0, 0 }
 
 
 struct  Kv__SetResponse
 {
   ProtobufCMessage base;
   /*
-   * The version in place. Filled when that is greater, or when the condition fails: this write changed nothing. Both 0
-   * in the latter case: the key has no value.
+   * Nothing was written.
    */
-  uint64_t current_version_time;
-  uint64_t current_version_writer;
   protobuf_c_boolean condition_failed;
   /*
-   * The record's, where the request asks for it.
+   * If the condition fails: the version of the key's value, or 0 if it has none. Otherwise the version of the new
+   * record, where the request asks for it.
    */
-  uint64_t version_time;
-  uint64_t version_writer;
+  uint64_t version;
 };
 #define KV__SET_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__set_response__descriptor) \
-    , 0, 0, 0, 0, 0 }
+    , 0, 0 }
 
 
+/*
+ * The replicating client sends one Set to all replicas of a view, joining ones included. The request has a call id, the
+ * view's number, no condition and no with_version, and is not durable.
+ */
+struct  Kv__ReplicateSetResponse
+{
+  ProtobufCMessage base;
+  /*
+   * The Set is done when all replicas of the view have taken it. Otherwise send it as a Set, with the same call id.
+   */
+  protobuf_c_boolean taken;
+};
+#define KV__REPLICATE_SET_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__replicate_set_response__descriptor) \
+    , 0 }
+
+
+/*
+ * The fields are those of SetRequest.
+ */
 struct  Kv__DeleteRequest
 {
   ProtobufCMessage base;
   ProtobufCBinaryData key;
   uint64_t view;
-  uint64_t version_time;
-  uint64_t version_writer;
-  uint64_t if_version_time;
-  uint64_t if_version_writer;
+  Kv__CallId *call;
   Kv__Durability durability;
-  /*
-   * As in SetRequest.
-   */
-  uint32_t in_doubt_ms;
+  uint64_t if_version;
 };
 #define KV__DELETE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__delete_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, 0, 0, KV__DURABILITY__OF_SERVER, 0 }
+    , {0,NULL}, 0, NULL, KV__DURABILITY__OF_SERVER, 0 }
 
 
 struct  Kv__DeleteResponse
 {
   ProtobufCMessage base;
-  uint64_t current_version_time;
-  uint64_t current_version_writer;
   protobuf_c_boolean condition_failed;
+  /*
+   * If the condition fails: the version of the key's value, or 0 if it has none.
+   */
+  uint64_t version;
 };
 #define KV__DELETE_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__delete_response__descriptor) \
-    , 0, 0, 0 }
+    , 0, 0 }
+
+
+/*
+ * Asks a shard's primary to give only versions above this one from now on, as a restore must. It answers notReady until
+ * the shard has a view that does.
+ */
+struct  Kv__RaiseVersionsRequest
+{
+  ProtobufCMessage base;
+  int32_t shard;
+  uint64_t above;
+};
+#define KV__RAISE_VERSIONS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__raise_versions_request__descriptor) \
+    , 0, 0 }
+
+
+struct  Kv__RaiseVersionsResponse
+{
+  ProtobufCMessage base;
+};
+#define KV__RAISE_VERSIONS_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__raise_versions_response__descriptor) \
+     }
 
 
 struct  Kv__GetShardContentsRequest
@@ -279,13 +336,38 @@ struct  Kv__GetShardContentsRequest
    */
   uint32_t max_page_bytes;
   /*
-   * Also the records of deleted and expired keys.
+   * Only servers of the cluster may send it.
    */
-  protobuf_c_boolean with_tombstones;
+  Kv__ShardCopy *copy;
 };
 #define KV__GET_SHARD_CONTENTS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_shard_contents_request__descriptor) \
-    , 0, {0,NULL}, 0, 0 }
+    , 0, {0,NULL}, 0, NULL }
+
+
+/*
+ * What a server that copies a shard asks for.
+ */
+struct  Kv__ShardCopy
+{
+  ProtobufCMessage base;
+  Kv__ShardCopy__Part part;
+  /*
+   * The recipient must know this view, or a newer one.
+   */
+  uint64_t view;
+  /*
+   * RECORDS: only those with a greater version.
+   */
+  uint64_t since;
+  /*
+   * RECORDS: only those of these buckets of the digests, a bit for each; empty = of all.
+   */
+  ProtobufCBinaryData buckets;
+};
+#define KV__SHARD_COPY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__shard_copy__descriptor) \
+    , KV__SHARD_COPY__PART__RECORDS, 0, 0, {0,NULL} }
 
 
 struct  Kv__GetShardContentsResponse__GetShardValue
@@ -297,14 +379,15 @@ struct  Kv__GetShardContentsResponse__GetShardValue
    * 0 = never expires; otherwise rounded up, at least 1.
    */
   int64_t ttl_ms_remaining;
-  uint64_t version_time;
-  uint64_t version_writer;
-  uint64_t expires_at_ms;
-  Kv__RecordKind kind;
+  uint64_t version;
+  /*
+   * A tombstone. Only servers get them.
+   */
+  protobuf_c_boolean deleted;
 };
 #define KV__GET_SHARD_CONTENTS_RESPONSE__GET_SHARD_VALUE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_shard_contents_response__get_shard_value__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, 0, 0, KV__RECORD_KIND__LIVE }
+    , {0,NULL}, {0,NULL}, 0, 0, 0 }
 
 
 struct  Kv__GetShardContentsResponse
@@ -316,10 +399,28 @@ struct  Kv__GetShardContentsResponse
    * Empty = this was the last page.
    */
   ProtobufCBinaryData next_page_token;
+  /*
+   * The fields below are for servers.
+   * The version of the shard's newest removed tombstone.
+   */
+  uint64_t horizon;
+  /*
+   * A word for each bucket; replicas that have the same values there have the same word.
+   */
+  size_t n_digests;
+  uint64_t *digests;
+  /*
+   * A part of the shard's call table.
+   */
+  ProtobufCBinaryData calls;
+  /*
+   * The sender's wall clock, in milliseconds since 1970.
+   */
+  uint64_t wall_ms;
 };
 #define KV__GET_SHARD_CONTENTS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_shard_contents_response__descriptor) \
-    , 0,NULL, {0,NULL} }
+    , 0,NULL, {0,NULL}, 0, 0,NULL, {0,NULL}, 0 }
 
 
 struct  Kv__GetStatusRequest
@@ -443,7 +544,7 @@ struct  Kv__ShardStatus
    */
   uint64_t copy_elapsed_ms;
   /*
-   * A hash of all live records and their versions, but for those that expire within seconds.
+   * A hash of the keys and versions of all values.
    */
   uint64_t digest;
   size_t n_joining;
@@ -503,10 +604,14 @@ struct  Kv__Error
    * Where to go instead: the shard's newest view, as this server knows it.
    */
   Kv__View *view;
+  /*
+   * With the reason tooOld: the shard takes only calls that began after this time, in milliseconds since 1970.
+   */
+  uint64_t call_floor_ms;
 };
 #define KV__ERROR__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__error__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, NULL }
+    , (char *)protobuf_c_empty_string, 0, NULL, 0 }
 
 
 struct  Kv__GetShardMapRequest
@@ -654,35 +759,6 @@ struct  Kv__Member
 
 
 /*
- * A record on its way from server to server.
- */
-struct  Kv__Record
-{
-  ProtobufCMessage base;
-  ProtobufCBinaryData key;
-  ProtobufCBinaryData value;
-  uint64_t version_time;
-  uint64_t version_writer;
-  /*
-   * What is left when the message leaves; 0 = never expires.
-   */
-  int64_t ttl_ms;
-  /*
-   * By the clock of the client that wrote it, or of the sender.
-   */
-  uint64_t expires_at_ms;
-  Kv__RecordKind kind;
-  /*
-   * All replicas have it, or something newer.
-   */
-  protobuf_c_boolean committed;
-};
-#define KV__RECORD__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__record__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, 0, 0, KV__RECORD_KIND__LIVE, 0 }
-
-
-/*
  * The proofs are HMAC-SHA-256 with the cluster's secret, over the words "client" or "server", both challenges, the
  * cluster, the node and the process of the caller.
  */
@@ -780,164 +856,89 @@ struct  Kv__HeartbeatResponse
     , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0 }
 
 
-struct  Kv__StoreRequest__Entry
-{
-  ProtobufCMessage base;
-  int32_t shard;
-  uint64_t view;
-  /*
-   * Missing = only asks whether the view is in force.
-   */
-  Kv__Record *record;
-};
-#define KV__STORE_REQUEST__ENTRY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__store_request__entry__descriptor) \
-    , 0, 0, NULL }
-
-
 /*
- * Records that all replicas have.
- */
-struct  Kv__StoreRequest__Committed
-{
-  ProtobufCMessage base;
-  int32_t shard;
-  ProtobufCBinaryData key;
-  uint64_t version_time;
-  uint64_t version_writer;
-};
-#define KV__STORE_REQUEST__COMMITTED__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__store_request__committed__descriptor) \
-    , 0, {0,NULL}, 0, 0 }
-
-
-/*
- * The primary gives records to the other replicas.
+ * A primary sends the streams of its shards to another replica. docs/replication.md has the format of the bytes.
  */
 struct  Kv__StoreRequest
 {
   ProtobufCMessage base;
-  size_t n_entries;
-  Kv__StoreRequest__Entry **entries;
-  size_t n_committed;
-  Kv__StoreRequest__Committed **committed;
   /*
-   * Answer only when the records are on the disk.
+   * For each shard: its view, its commit, and its next entries.
    */
-  protobuf_c_boolean durable;
+  ProtobufCBinaryData runs;
+  /*
+   * The sender's monotonic clock, which the entries' deadlines refer to.
+   */
+  uint64_t now_ms;
+  /*
+   * Answer only when all entries of these shards are on the disk.
+   */
+  protobuf_c_boolean flush;
+  /*
+   * The views that the recipient may not know yet.
+   */
+  size_t n_views;
+  Kv__RegistryEntry **views;
 };
 #define KV__STORE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__store_request__descriptor) \
-    , 0,NULL, 0,NULL, 0 }
+    , {0,NULL}, 0, 0, 0,NULL }
 
 
 struct  Kv__StoreResponse
 {
   ProtobufCMessage base;
   /*
-   * The places of the entries whose view is not in force here.
+   * For each run: the recipient's view, and how far it has applied and flushed the stream.
    */
-  size_t n_refused;
-  uint32_t *refused;
+  ProtobufCBinaryData positions;
 };
 #define KV__STORE_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__store_response__descriptor) \
-    , 0,NULL }
+    , {0,NULL} }
 
 
 /*
- * Asks the primary for the newest committed record of a key.
+ * A new primary asks another replica for the entries that it lacks.
  */
-struct  Kv__ResolveRequest
-{
-  ProtobufCMessage base;
-  int32_t shard;
-  uint64_t view;
-  ProtobufCBinaryData key;
-  /*
-   * A larger value is left out. At least 1.
-   */
-  uint32_t max_value_bytes;
-};
-#define KV__RESOLVE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__resolve_request__descriptor) \
-    , 0, 0, {0,NULL}, 0 }
-
-
-struct  Kv__ResolveResponse
-{
-  ProtobufCMessage base;
-  /*
-   * Missing = the key has no record.
-   */
-  Kv__Record *record;
-  /*
-   * The size of the record's value if it is left out; otherwise 0.
-   */
-  uint32_t omitted_bytes;
-};
-#define KV__RESOLVE_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__resolve_response__descriptor) \
-    , NULL, 0 }
-
-
-/*
- * Asks for a shard's records: all of them (Copy), or those that are not committed (Gather).
- */
-struct  Kv__CopyRequest
+struct  Kv__GatherRequest
 {
   ProtobufCMessage base;
   int32_t shard;
   /*
-   * The recipient must know this view, or a newer one.
+   * The recipient must have exactly this view.
    */
   uint64_t view;
-  ProtobufCBinaryData page_token;
-  uint32_t max_page_bytes;
   /*
-   * What the recipient found on its disk at its start, for a shard that all nodes have lost from memory.
+   * The newest version that the sender has.
    */
-  protobuf_c_boolean recovered;
+  uint64_t after;
   /*
-   * Live records only if they were written at this version time or later.
+   * The view, which the recipient may not know yet.
    */
-  uint64_t since;
-  /*
-   * Live records only of these buckets of the digests, a bit for each; empty = of all.
-   */
-  ProtobufCBinaryData buckets;
-  /*
-   * No records, but the digests.
-   */
-  protobuf_c_boolean only_digests;
+  size_t n_views;
+  Kv__RegistryEntry **views;
 };
-#define KV__COPY_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__copy_request__descriptor) \
-    , 0, 0, {0,NULL}, 0, 0, 0, {0,NULL}, 0 }
+#define KV__GATHER_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__gather_request__descriptor) \
+    , 0, 0, 0, 0,NULL }
 
 
-struct  Kv__CopyResponse
+struct  Kv__GatherResponse
 {
   ProtobufCMessage base;
-  size_t n_records;
-  Kv__Record **records;
   /*
-   * Empty = this was the last page.
+   * Empty = the recipient has no newer entry.
    */
-  ProtobufCBinaryData next_page_token;
+  ProtobufCBinaryData entries;
   /*
-   * The greatest version time of the tombstones that went.
+   * As in StoreRequest.
    */
-  uint64_t dropped_time;
-  /*
-   * A word for each bucket; replicas that have the same records there have the same word.
-   */
-  size_t n_digests;
-  uint64_t *digests;
+  uint64_t now_ms;
 };
-#define KV__COPY_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__copy_response__descriptor) \
-    , 0,NULL, {0,NULL}, 0, 0,NULL }
+#define KV__GATHER_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__gather_response__descriptor) \
+    , {0,NULL}, 0 }
 
 
 /* Kv__GetRequest methods */
@@ -978,6 +979,25 @@ Kv__GetResponse *
 void   kv__get_response__free_unpacked
                      (Kv__GetResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__CallId methods */
+void   kv__call_id__init
+                     (Kv__CallId         *message);
+size_t kv__call_id__get_packed_size
+                     (const Kv__CallId   *message);
+size_t kv__call_id__pack
+                     (const Kv__CallId   *message,
+                      uint8_t             *out);
+size_t kv__call_id__pack_to_buffer
+                     (const Kv__CallId   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__CallId *
+       kv__call_id__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__call_id__free_unpacked
+                     (Kv__CallId *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__SetRequest methods */
 void   kv__set_request__init
                      (Kv__SetRequest         *message);
@@ -1015,6 +1035,25 @@ Kv__SetResponse *
                       const uint8_t       *data);
 void   kv__set_response__free_unpacked
                      (Kv__SetResponse *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__ReplicateSetResponse methods */
+void   kv__replicate_set_response__init
+                     (Kv__ReplicateSetResponse         *message);
+size_t kv__replicate_set_response__get_packed_size
+                     (const Kv__ReplicateSetResponse   *message);
+size_t kv__replicate_set_response__pack
+                     (const Kv__ReplicateSetResponse   *message,
+                      uint8_t             *out);
+size_t kv__replicate_set_response__pack_to_buffer
+                     (const Kv__ReplicateSetResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ReplicateSetResponse *
+       kv__replicate_set_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__replicate_set_response__free_unpacked
+                     (Kv__ReplicateSetResponse *message,
                       ProtobufCAllocator *allocator);
 /* Kv__DeleteRequest methods */
 void   kv__delete_request__init
@@ -1054,6 +1093,44 @@ Kv__DeleteResponse *
 void   kv__delete_response__free_unpacked
                      (Kv__DeleteResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__RaiseVersionsRequest methods */
+void   kv__raise_versions_request__init
+                     (Kv__RaiseVersionsRequest         *message);
+size_t kv__raise_versions_request__get_packed_size
+                     (const Kv__RaiseVersionsRequest   *message);
+size_t kv__raise_versions_request__pack
+                     (const Kv__RaiseVersionsRequest   *message,
+                      uint8_t             *out);
+size_t kv__raise_versions_request__pack_to_buffer
+                     (const Kv__RaiseVersionsRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__RaiseVersionsRequest *
+       kv__raise_versions_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__raise_versions_request__free_unpacked
+                     (Kv__RaiseVersionsRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__RaiseVersionsResponse methods */
+void   kv__raise_versions_response__init
+                     (Kv__RaiseVersionsResponse         *message);
+size_t kv__raise_versions_response__get_packed_size
+                     (const Kv__RaiseVersionsResponse   *message);
+size_t kv__raise_versions_response__pack
+                     (const Kv__RaiseVersionsResponse   *message,
+                      uint8_t             *out);
+size_t kv__raise_versions_response__pack_to_buffer
+                     (const Kv__RaiseVersionsResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__RaiseVersionsResponse *
+       kv__raise_versions_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__raise_versions_response__free_unpacked
+                     (Kv__RaiseVersionsResponse *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__GetShardContentsRequest methods */
 void   kv__get_shard_contents_request__init
                      (Kv__GetShardContentsRequest         *message);
@@ -1072,6 +1149,25 @@ Kv__GetShardContentsRequest *
                       const uint8_t       *data);
 void   kv__get_shard_contents_request__free_unpacked
                      (Kv__GetShardContentsRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__ShardCopy methods */
+void   kv__shard_copy__init
+                     (Kv__ShardCopy         *message);
+size_t kv__shard_copy__get_packed_size
+                     (const Kv__ShardCopy   *message);
+size_t kv__shard_copy__pack
+                     (const Kv__ShardCopy   *message,
+                      uint8_t             *out);
+size_t kv__shard_copy__pack_to_buffer
+                     (const Kv__ShardCopy   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ShardCopy *
+       kv__shard_copy__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__shard_copy__free_unpacked
+                     (Kv__ShardCopy *message,
                       ProtobufCAllocator *allocator);
 /* Kv__GetShardContentsResponse__GetShardValue methods */
 void   kv__get_shard_contents_response__get_shard_value__init
@@ -1380,25 +1476,6 @@ Kv__Member *
 void   kv__member__free_unpacked
                      (Kv__Member *message,
                       ProtobufCAllocator *allocator);
-/* Kv__Record methods */
-void   kv__record__init
-                     (Kv__Record         *message);
-size_t kv__record__get_packed_size
-                     (const Kv__Record   *message);
-size_t kv__record__pack
-                     (const Kv__Record   *message,
-                      uint8_t             *out);
-size_t kv__record__pack_to_buffer
-                     (const Kv__Record   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__Record *
-       kv__record__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__record__free_unpacked
-                     (Kv__Record *message,
-                      ProtobufCAllocator *allocator);
 /* Kv__IntroduceRequest methods */
 void   kv__introduce_request__init
                      (Kv__IntroduceRequest         *message);
@@ -1494,12 +1571,6 @@ Kv__HeartbeatResponse *
 void   kv__heartbeat_response__free_unpacked
                      (Kv__HeartbeatResponse *message,
                       ProtobufCAllocator *allocator);
-/* Kv__StoreRequest__Entry methods */
-void   kv__store_request__entry__init
-                     (Kv__StoreRequest__Entry         *message);
-/* Kv__StoreRequest__Committed methods */
-void   kv__store_request__committed__init
-                     (Kv__StoreRequest__Committed         *message);
 /* Kv__StoreRequest methods */
 void   kv__store_request__init
                      (Kv__StoreRequest         *message);
@@ -1538,81 +1609,43 @@ Kv__StoreResponse *
 void   kv__store_response__free_unpacked
                      (Kv__StoreResponse *message,
                       ProtobufCAllocator *allocator);
-/* Kv__ResolveRequest methods */
-void   kv__resolve_request__init
-                     (Kv__ResolveRequest         *message);
-size_t kv__resolve_request__get_packed_size
-                     (const Kv__ResolveRequest   *message);
-size_t kv__resolve_request__pack
-                     (const Kv__ResolveRequest   *message,
+/* Kv__GatherRequest methods */
+void   kv__gather_request__init
+                     (Kv__GatherRequest         *message);
+size_t kv__gather_request__get_packed_size
+                     (const Kv__GatherRequest   *message);
+size_t kv__gather_request__pack
+                     (const Kv__GatherRequest   *message,
                       uint8_t             *out);
-size_t kv__resolve_request__pack_to_buffer
-                     (const Kv__ResolveRequest   *message,
+size_t kv__gather_request__pack_to_buffer
+                     (const Kv__GatherRequest   *message,
                       ProtobufCBuffer     *buffer);
-Kv__ResolveRequest *
-       kv__resolve_request__unpack
+Kv__GatherRequest *
+       kv__gather_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   kv__resolve_request__free_unpacked
-                     (Kv__ResolveRequest *message,
+void   kv__gather_request__free_unpacked
+                     (Kv__GatherRequest *message,
                       ProtobufCAllocator *allocator);
-/* Kv__ResolveResponse methods */
-void   kv__resolve_response__init
-                     (Kv__ResolveResponse         *message);
-size_t kv__resolve_response__get_packed_size
-                     (const Kv__ResolveResponse   *message);
-size_t kv__resolve_response__pack
-                     (const Kv__ResolveResponse   *message,
+/* Kv__GatherResponse methods */
+void   kv__gather_response__init
+                     (Kv__GatherResponse         *message);
+size_t kv__gather_response__get_packed_size
+                     (const Kv__GatherResponse   *message);
+size_t kv__gather_response__pack
+                     (const Kv__GatherResponse   *message,
                       uint8_t             *out);
-size_t kv__resolve_response__pack_to_buffer
-                     (const Kv__ResolveResponse   *message,
+size_t kv__gather_response__pack_to_buffer
+                     (const Kv__GatherResponse   *message,
                       ProtobufCBuffer     *buffer);
-Kv__ResolveResponse *
-       kv__resolve_response__unpack
+Kv__GatherResponse *
+       kv__gather_response__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   kv__resolve_response__free_unpacked
-                     (Kv__ResolveResponse *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__CopyRequest methods */
-void   kv__copy_request__init
-                     (Kv__CopyRequest         *message);
-size_t kv__copy_request__get_packed_size
-                     (const Kv__CopyRequest   *message);
-size_t kv__copy_request__pack
-                     (const Kv__CopyRequest   *message,
-                      uint8_t             *out);
-size_t kv__copy_request__pack_to_buffer
-                     (const Kv__CopyRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__CopyRequest *
-       kv__copy_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__copy_request__free_unpacked
-                     (Kv__CopyRequest *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__CopyResponse methods */
-void   kv__copy_response__init
-                     (Kv__CopyResponse         *message);
-size_t kv__copy_response__get_packed_size
-                     (const Kv__CopyResponse   *message);
-size_t kv__copy_response__pack
-                     (const Kv__CopyResponse   *message,
-                      uint8_t             *out);
-size_t kv__copy_response__pack_to_buffer
-                     (const Kv__CopyResponse   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__CopyResponse *
-       kv__copy_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__copy_response__free_unpacked
-                     (Kv__CopyResponse *message,
+void   kv__gather_response__free_unpacked
+                     (Kv__GatherResponse *message,
                       ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
@@ -1622,11 +1655,17 @@ typedef void (*Kv__GetRequest_Closure)
 typedef void (*Kv__GetResponse_Closure)
                  (const Kv__GetResponse *message,
                   void *closure_data);
+typedef void (*Kv__CallId_Closure)
+                 (const Kv__CallId *message,
+                  void *closure_data);
 typedef void (*Kv__SetRequest_Closure)
                  (const Kv__SetRequest *message,
                   void *closure_data);
 typedef void (*Kv__SetResponse_Closure)
                  (const Kv__SetResponse *message,
+                  void *closure_data);
+typedef void (*Kv__ReplicateSetResponse_Closure)
+                 (const Kv__ReplicateSetResponse *message,
                   void *closure_data);
 typedef void (*Kv__DeleteRequest_Closure)
                  (const Kv__DeleteRequest *message,
@@ -1634,8 +1673,17 @@ typedef void (*Kv__DeleteRequest_Closure)
 typedef void (*Kv__DeleteResponse_Closure)
                  (const Kv__DeleteResponse *message,
                   void *closure_data);
+typedef void (*Kv__RaiseVersionsRequest_Closure)
+                 (const Kv__RaiseVersionsRequest *message,
+                  void *closure_data);
+typedef void (*Kv__RaiseVersionsResponse_Closure)
+                 (const Kv__RaiseVersionsResponse *message,
+                  void *closure_data);
 typedef void (*Kv__GetShardContentsRequest_Closure)
                  (const Kv__GetShardContentsRequest *message,
+                  void *closure_data);
+typedef void (*Kv__ShardCopy_Closure)
+                 (const Kv__ShardCopy *message,
                   void *closure_data);
 typedef void (*Kv__GetShardContentsResponse__GetShardValue_Closure)
                  (const Kv__GetShardContentsResponse__GetShardValue *message,
@@ -1688,9 +1736,6 @@ typedef void (*Kv__View_Closure)
 typedef void (*Kv__Member_Closure)
                  (const Kv__Member *message,
                   void *closure_data);
-typedef void (*Kv__Record_Closure)
-                 (const Kv__Record *message,
-                  void *closure_data);
 typedef void (*Kv__IntroduceRequest_Closure)
                  (const Kv__IntroduceRequest *message,
                   void *closure_data);
@@ -1706,29 +1751,17 @@ typedef void (*Kv__HeartbeatRequest_Closure)
 typedef void (*Kv__HeartbeatResponse_Closure)
                  (const Kv__HeartbeatResponse *message,
                   void *closure_data);
-typedef void (*Kv__StoreRequest__Entry_Closure)
-                 (const Kv__StoreRequest__Entry *message,
-                  void *closure_data);
-typedef void (*Kv__StoreRequest__Committed_Closure)
-                 (const Kv__StoreRequest__Committed *message,
-                  void *closure_data);
 typedef void (*Kv__StoreRequest_Closure)
                  (const Kv__StoreRequest *message,
                   void *closure_data);
 typedef void (*Kv__StoreResponse_Closure)
                  (const Kv__StoreResponse *message,
                   void *closure_data);
-typedef void (*Kv__ResolveRequest_Closure)
-                 (const Kv__ResolveRequest *message,
+typedef void (*Kv__GatherRequest_Closure)
+                 (const Kv__GatherRequest *message,
                   void *closure_data);
-typedef void (*Kv__ResolveResponse_Closure)
-                 (const Kv__ResolveResponse *message,
-                  void *closure_data);
-typedef void (*Kv__CopyRequest_Closure)
-                 (const Kv__CopyRequest *message,
-                  void *closure_data);
-typedef void (*Kv__CopyResponse_Closure)
-                 (const Kv__CopyResponse *message,
+typedef void (*Kv__GatherResponse_Closure)
+                 (const Kv__GatherResponse *message,
                   void *closure_data);
 
 /* --- services --- */
@@ -1773,6 +1806,14 @@ struct Kv__Kv_Service
                        const Kv__AuthenticateRequest *input,
                        Kv__AuthenticateResponse_Closure closure,
                        void *closure_data);
+  void (*replicate_set)(Kv__Kv_Service *service,
+                        const Kv__SetRequest *input,
+                        Kv__ReplicateSetResponse_Closure closure,
+                        void *closure_data);
+  void (*raise_versions)(Kv__Kv_Service *service,
+                         const Kv__RaiseVersionsRequest *input,
+                         Kv__RaiseVersionsResponse_Closure closure,
+                         void *closure_data);
 };
 typedef void (*Kv__Kv_ServiceDestroy)(Kv__Kv_Service *);
 void kv__kv__init (Kv__Kv_Service *service,
@@ -1789,7 +1830,9 @@ void kv__kv__init (Kv__Kv_Service *service,
       function_prefix__ ## get_shard_map,\
       function_prefix__ ## get_view,\
       function_prefix__ ## recover,\
-      function_prefix__ ## authenticate  }
+      function_prefix__ ## authenticate,\
+      function_prefix__ ## replicate_set,\
+      function_prefix__ ## raise_versions  }
 void kv__kv__get(ProtobufCService *service,
                  const Kv__GetRequest *input,
                  Kv__GetResponse_Closure closure,
@@ -1826,6 +1869,14 @@ void kv__kv__authenticate(ProtobufCService *service,
                           const Kv__AuthenticateRequest *input,
                           Kv__AuthenticateResponse_Closure closure,
                           void *closure_data);
+void kv__kv__replicate_set(ProtobufCService *service,
+                           const Kv__SetRequest *input,
+                           Kv__ReplicateSetResponse_Closure closure,
+                           void *closure_data);
+void kv__kv__raise_versions(ProtobufCService *service,
+                            const Kv__RaiseVersionsRequest *input,
+                            Kv__RaiseVersionsResponse_Closure closure,
+                            void *closure_data);
 typedef struct Kv__Peer_Service Kv__Peer_Service;
 struct Kv__Peer_Service
 {
@@ -1842,18 +1893,14 @@ struct Kv__Peer_Service
                 const Kv__StoreRequest *input,
                 Kv__StoreResponse_Closure closure,
                 void *closure_data);
-  void (*resolve)(Kv__Peer_Service *service,
-                  const Kv__ResolveRequest *input,
-                  Kv__ResolveResponse_Closure closure,
-                  void *closure_data);
   void (*gather)(Kv__Peer_Service *service,
-                 const Kv__CopyRequest *input,
-                 Kv__CopyResponse_Closure closure,
+                 const Kv__GatherRequest *input,
+                 Kv__GatherResponse_Closure closure,
                  void *closure_data);
-  void (*copy)(Kv__Peer_Service *service,
-               const Kv__CopyRequest *input,
-               Kv__CopyResponse_Closure closure,
-               void *closure_data);
+  void (*pass_on)(Kv__Peer_Service *service,
+                  const Kv__SetRequest *input,
+                  Kv__SetResponse_Closure closure,
+                  void *closure_data);
 };
 typedef void (*Kv__Peer_ServiceDestroy)(Kv__Peer_Service *);
 void kv__peer__init (Kv__Peer_Service *service,
@@ -1865,9 +1912,8 @@ void kv__peer__init (Kv__Peer_Service *service,
       function_prefix__ ## introduce,\
       function_prefix__ ## heartbeat,\
       function_prefix__ ## store,\
-      function_prefix__ ## resolve,\
       function_prefix__ ## gather,\
-      function_prefix__ ## copy  }
+      function_prefix__ ## pass_on  }
 void kv__peer__introduce(ProtobufCService *service,
                          const Kv__IntroduceRequest *input,
                          Kv__IntroduceResponse_Closure closure,
@@ -1880,31 +1926,32 @@ void kv__peer__store(ProtobufCService *service,
                      const Kv__StoreRequest *input,
                      Kv__StoreResponse_Closure closure,
                      void *closure_data);
-void kv__peer__resolve(ProtobufCService *service,
-                       const Kv__ResolveRequest *input,
-                       Kv__ResolveResponse_Closure closure,
-                       void *closure_data);
 void kv__peer__gather(ProtobufCService *service,
-                      const Kv__CopyRequest *input,
-                      Kv__CopyResponse_Closure closure,
+                      const Kv__GatherRequest *input,
+                      Kv__GatherResponse_Closure closure,
                       void *closure_data);
-void kv__peer__copy(ProtobufCService *service,
-                    const Kv__CopyRequest *input,
-                    Kv__CopyResponse_Closure closure,
-                    void *closure_data);
+void kv__peer__pass_on(ProtobufCService *service,
+                       const Kv__SetRequest *input,
+                       Kv__SetResponse_Closure closure,
+                       void *closure_data);
 
 /* --- descriptors --- */
 
-extern const ProtobufCEnumDescriptor    kv__record_kind__descriptor;
 extern const ProtobufCEnumDescriptor    kv__durability__descriptor;
 extern const ProtobufCEnumDescriptor    kv__shard_state__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__call_id__descriptor;
 extern const ProtobufCMessageDescriptor kv__set_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__set_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__replicate_set_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__delete_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__delete_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__raise_versions_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__shard_copy__descriptor;
+extern const ProtobufCEnumDescriptor    kv__shard_copy__part__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_shard_contents_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_shard_contents_response__get_shard_value__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;
@@ -1922,20 +1969,15 @@ extern const ProtobufCMessageDescriptor kv__authenticate_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__authenticate_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__view__descriptor;
 extern const ProtobufCMessageDescriptor kv__member__descriptor;
-extern const ProtobufCMessageDescriptor kv__record__descriptor;
 extern const ProtobufCMessageDescriptor kv__introduce_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__introduce_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__registry_entry__descriptor;
 extern const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__store_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__store_request__entry__descriptor;
-extern const ProtobufCMessageDescriptor kv__store_request__committed__descriptor;
 extern const ProtobufCMessageDescriptor kv__store_response__descriptor;
-extern const ProtobufCMessageDescriptor kv__resolve_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__resolve_response__descriptor;
-extern const ProtobufCMessageDescriptor kv__copy_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__copy_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__gather_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__gather_response__descriptor;
 extern const ProtobufCServiceDescriptor kv__kv__descriptor;
 extern const ProtobufCServiceDescriptor kv__peer__descriptor;
 

@@ -5,13 +5,10 @@ from google.protobuf import message as _message
 from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 ABSENT: ShardState
-DELETED: RecordKind
 DESCRIPTOR: _descriptor.FileDescriptor
 DURABLE: Durability
-EXPIRED: RecordKind
 JOINING: ShardState
 LEAVING: ShardState
-LIVE: RecordKind
 LOGGED: Durability
 MEMORY: Durability
 OF_SERVER: Durability
@@ -27,6 +24,18 @@ class AuthenticateRequest(_message.Message):
 class AuthenticateResponse(_message.Message):
     __slots__ = []
     def __init__(self) -> None: ...
+
+class CallId(_message.Message):
+    __slots__ = ["began_ms", "client", "first_open", "number"]
+    BEGAN_MS_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_FIELD_NUMBER: _ClassVar[int]
+    FIRST_OPEN_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    began_ms: int
+    client: int
+    first_open: int
+    number: int
+    def __init__(self, client: _Optional[int] = ..., number: _Optional[int] = ..., first_open: _Optional[int] = ..., began_ms: _Optional[int] = ...) -> None: ...
 
 class ConnectionUsage(_message.Message):
     __slots__ = ["bytes", "count", "ended_for_memory", "limit", "limit_bytes", "reserved", "turned_away"]
@@ -46,144 +55,126 @@ class ConnectionUsage(_message.Message):
     turned_away: int
     def __init__(self, count: _Optional[int] = ..., limit: _Optional[int] = ..., reserved: _Optional[int] = ..., bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., ended_for_memory: _Optional[int] = ..., turned_away: _Optional[int] = ...) -> None: ...
 
-class CopyRequest(_message.Message):
-    __slots__ = ["buckets", "max_page_bytes", "only_digests", "page_token", "recovered", "shard", "since", "view"]
-    BUCKETS_FIELD_NUMBER: _ClassVar[int]
-    MAX_PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
-    ONLY_DIGESTS_FIELD_NUMBER: _ClassVar[int]
-    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
-    RECOVERED_FIELD_NUMBER: _ClassVar[int]
-    SHARD_FIELD_NUMBER: _ClassVar[int]
-    SINCE_FIELD_NUMBER: _ClassVar[int]
-    VIEW_FIELD_NUMBER: _ClassVar[int]
-    buckets: bytes
-    max_page_bytes: int
-    only_digests: bool
-    page_token: bytes
-    recovered: bool
-    shard: int
-    since: int
-    view: int
-    def __init__(self, shard: _Optional[int] = ..., view: _Optional[int] = ..., page_token: _Optional[bytes] = ..., max_page_bytes: _Optional[int] = ..., recovered: bool = ..., since: _Optional[int] = ..., buckets: _Optional[bytes] = ..., only_digests: bool = ...) -> None: ...
-
-class CopyResponse(_message.Message):
-    __slots__ = ["digests", "dropped_time", "next_page_token", "records"]
-    DIGESTS_FIELD_NUMBER: _ClassVar[int]
-    DROPPED_TIME_FIELD_NUMBER: _ClassVar[int]
-    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
-    RECORDS_FIELD_NUMBER: _ClassVar[int]
-    digests: _containers.RepeatedScalarFieldContainer[int]
-    dropped_time: int
-    next_page_token: bytes
-    records: _containers.RepeatedCompositeFieldContainer[Record]
-    def __init__(self, records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., dropped_time: _Optional[int] = ..., digests: _Optional[_Iterable[int]] = ...) -> None: ...
-
 class DeleteRequest(_message.Message):
-    __slots__ = ["durability", "if_version_time", "if_version_writer", "in_doubt_ms", "key", "version_time", "version_writer", "view"]
+    __slots__ = ["call", "durability", "if_version", "key", "view"]
+    CALL_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
-    IF_VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
-    IF_VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
-    IN_DOUBT_MS_FIELD_NUMBER: _ClassVar[int]
+    IF_VERSION_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
-    VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
-    VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
+    call: CallId
     durability: Durability
-    if_version_time: int
-    if_version_writer: int
-    in_doubt_ms: int
+    if_version: int
     key: bytes
-    version_time: int
-    version_writer: int
     view: int
-    def __init__(self, key: _Optional[bytes] = ..., view: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., if_version_time: _Optional[int] = ..., if_version_writer: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., in_doubt_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., if_version: _Optional[int] = ...) -> None: ...
 
 class DeleteResponse(_message.Message):
-    __slots__ = ["condition_failed", "current_version_time", "current_version_writer"]
+    __slots__ = ["condition_failed", "version"]
     CONDITION_FAILED_FIELD_NUMBER: _ClassVar[int]
-    CURRENT_VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
-    CURRENT_VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
     condition_failed: bool
-    current_version_time: int
-    current_version_writer: int
-    def __init__(self, current_version_time: _Optional[int] = ..., current_version_writer: _Optional[int] = ..., condition_failed: bool = ...) -> None: ...
+    version: int
+    def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ...) -> None: ...
 
 class Error(_message.Message):
-    __slots__ = ["message", "server_time_ms", "view"]
+    __slots__ = ["call_floor_ms", "message", "server_time_ms", "view"]
+    CALL_FLOOR_MS_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     SERVER_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
+    call_floor_ms: int
     message: str
     server_time_ms: int
     view: View
-    def __init__(self, message: _Optional[str] = ..., server_time_ms: _Optional[int] = ..., view: _Optional[_Union[View, _Mapping]] = ...) -> None: ...
+    def __init__(self, message: _Optional[str] = ..., server_time_ms: _Optional[int] = ..., view: _Optional[_Union[View, _Mapping]] = ..., call_floor_ms: _Optional[int] = ...) -> None: ...
+
+class GatherRequest(_message.Message):
+    __slots__ = ["after", "shard", "view", "views"]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    VIEWS_FIELD_NUMBER: _ClassVar[int]
+    VIEW_FIELD_NUMBER: _ClassVar[int]
+    after: int
+    shard: int
+    view: int
+    views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
+    def __init__(self, shard: _Optional[int] = ..., view: _Optional[int] = ..., after: _Optional[int] = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ...) -> None: ...
+
+class GatherResponse(_message.Message):
+    __slots__ = ["entries", "now_ms"]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    NOW_MS_FIELD_NUMBER: _ClassVar[int]
+    entries: bytes
+    now_ms: int
+    def __init__(self, entries: _Optional[bytes] = ..., now_ms: _Optional[int] = ...) -> None: ...
 
 class GetRequest(_message.Message):
-    __slots__ = ["key", "metadata_only", "stale_allowed", "with_metadata"]
+    __slots__ = ["key", "metadata_only", "stale_allowed", "view", "with_metadata"]
     KEY_FIELD_NUMBER: _ClassVar[int]
     METADATA_ONLY_FIELD_NUMBER: _ClassVar[int]
     STALE_ALLOWED_FIELD_NUMBER: _ClassVar[int]
+    VIEW_FIELD_NUMBER: _ClassVar[int]
     WITH_METADATA_FIELD_NUMBER: _ClassVar[int]
     key: bytes
     metadata_only: bool
     stale_allowed: bool
+    view: int
     with_metadata: bool
-    def __init__(self, key: _Optional[bytes] = ..., with_metadata: bool = ..., metadata_only: bool = ..., stale_allowed: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., with_metadata: bool = ..., metadata_only: bool = ..., stale_allowed: bool = ..., view: _Optional[int] = ...) -> None: ...
 
 class GetResponse(_message.Message):
-    __slots__ = ["expires_at_ms", "kind", "ttl_ms_remaining", "value", "version_time", "version_writer", "was_found"]
-    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
-    KIND_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ["ttl_ms_remaining", "value", "version", "was_found"]
     TTL_MS_REMAINING_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
-    VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
-    VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
     WAS_FOUND_FIELD_NUMBER: _ClassVar[int]
-    expires_at_ms: int
-    kind: RecordKind
     ttl_ms_remaining: int
     value: bytes
-    version_time: int
-    version_writer: int
+    version: int
     was_found: bool
-    def __init__(self, value: _Optional[bytes] = ..., was_found: bool = ..., ttl_ms_remaining: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., kind: _Optional[_Union[RecordKind, str]] = ...) -> None: ...
+    def __init__(self, value: _Optional[bytes] = ..., was_found: bool = ..., ttl_ms_remaining: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
 
 class GetShardContentsRequest(_message.Message):
-    __slots__ = ["max_page_bytes", "page_token", "shard", "with_tombstones"]
+    __slots__ = ["copy", "max_page_bytes", "page_token", "shard"]
+    COPY_FIELD_NUMBER: _ClassVar[int]
     MAX_PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
-    WITH_TOMBSTONES_FIELD_NUMBER: _ClassVar[int]
+    copy: ShardCopy
     max_page_bytes: int
     page_token: bytes
     shard: int
-    with_tombstones: bool
-    def __init__(self, shard: _Optional[int] = ..., page_token: _Optional[bytes] = ..., max_page_bytes: _Optional[int] = ..., with_tombstones: bool = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., page_token: _Optional[bytes] = ..., max_page_bytes: _Optional[int] = ..., copy: _Optional[_Union[ShardCopy, _Mapping]] = ...) -> None: ...
 
 class GetShardContentsResponse(_message.Message):
-    __slots__ = ["next_page_token", "values"]
+    __slots__ = ["calls", "digests", "horizon", "next_page_token", "values", "wall_ms"]
     class GetShardValue(_message.Message):
-        __slots__ = ["expires_at_ms", "key", "kind", "ttl_ms_remaining", "value", "version_time", "version_writer"]
-        EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+        __slots__ = ["deleted", "key", "ttl_ms_remaining", "value", "version"]
+        DELETED_FIELD_NUMBER: _ClassVar[int]
         KEY_FIELD_NUMBER: _ClassVar[int]
-        KIND_FIELD_NUMBER: _ClassVar[int]
         TTL_MS_REMAINING_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
-        VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
-        VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
-        expires_at_ms: int
+        VERSION_FIELD_NUMBER: _ClassVar[int]
+        deleted: bool
         key: bytes
-        kind: RecordKind
         ttl_ms_remaining: int
         value: bytes
-        version_time: int
-        version_writer: int
-        def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms_remaining: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., kind: _Optional[_Union[RecordKind, str]] = ...) -> None: ...
+        version: int
+        def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms_remaining: _Optional[int] = ..., version: _Optional[int] = ..., deleted: bool = ...) -> None: ...
+    CALLS_FIELD_NUMBER: _ClassVar[int]
+    DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    HORIZON_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
+    WALL_MS_FIELD_NUMBER: _ClassVar[int]
+    calls: bytes
+    digests: _containers.RepeatedScalarFieldContainer[int]
+    horizon: int
     next_page_token: bytes
     values: _containers.RepeatedCompositeFieldContainer[GetShardContentsResponse.GetShardValue]
-    def __init__(self, values: _Optional[_Iterable[_Union[GetShardContentsResponse.GetShardValue, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ...) -> None: ...
+    wall_ms: int
+    def __init__(self, values: _Optional[_Iterable[_Union[GetShardContentsResponse.GetShardValue, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., horizon: _Optional[int] = ..., digests: _Optional[_Iterable[int]] = ..., calls: _Optional[bytes] = ..., wall_ms: _Optional[int] = ...) -> None: ...
 
 class GetShardMapRequest(_message.Message):
     __slots__ = []
@@ -343,25 +334,17 @@ class Member(_message.Message):
     port: int
     def __init__(self, node: _Optional[str] = ..., address: _Optional[str] = ..., port: _Optional[int] = ..., incarnation: _Optional[int] = ...) -> None: ...
 
-class Record(_message.Message):
-    __slots__ = ["committed", "expires_at_ms", "key", "kind", "ttl_ms", "value", "version_time", "version_writer"]
-    COMMITTED_FIELD_NUMBER: _ClassVar[int]
-    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
-    KEY_FIELD_NUMBER: _ClassVar[int]
-    KIND_FIELD_NUMBER: _ClassVar[int]
-    TTL_MS_FIELD_NUMBER: _ClassVar[int]
-    VALUE_FIELD_NUMBER: _ClassVar[int]
-    VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
-    VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
-    committed: bool
-    expires_at_ms: int
-    key: bytes
-    kind: RecordKind
-    ttl_ms: int
-    value: bytes
-    version_time: int
-    version_writer: int
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., kind: _Optional[_Union[RecordKind, str]] = ..., committed: bool = ...) -> None: ...
+class RaiseVersionsRequest(_message.Message):
+    __slots__ = ["above", "shard"]
+    ABOVE_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    above: int
+    shard: int
+    def __init__(self, shard: _Optional[int] = ..., above: _Optional[int] = ...) -> None: ...
+
+class RaiseVersionsResponse(_message.Message):
+    __slots__ = []
+    def __init__(self) -> None: ...
 
 class RecoverRequest(_message.Message):
     __slots__ = ["confirmed", "shard", "without"]
@@ -391,69 +374,59 @@ class RegistryEntry(_message.Message):
     value: bytes
     def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
 
-class ResolveRequest(_message.Message):
-    __slots__ = ["key", "max_value_bytes", "shard", "view"]
-    KEY_FIELD_NUMBER: _ClassVar[int]
-    MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
-    SHARD_FIELD_NUMBER: _ClassVar[int]
-    VIEW_FIELD_NUMBER: _ClassVar[int]
-    key: bytes
-    max_value_bytes: int
-    shard: int
-    view: int
-    def __init__(self, shard: _Optional[int] = ..., view: _Optional[int] = ..., key: _Optional[bytes] = ..., max_value_bytes: _Optional[int] = ...) -> None: ...
-
-class ResolveResponse(_message.Message):
-    __slots__ = ["omitted_bytes", "record"]
-    OMITTED_BYTES_FIELD_NUMBER: _ClassVar[int]
-    RECORD_FIELD_NUMBER: _ClassVar[int]
-    omitted_bytes: int
-    record: Record
-    def __init__(self, record: _Optional[_Union[Record, _Mapping]] = ..., omitted_bytes: _Optional[int] = ...) -> None: ...
+class ReplicateSetResponse(_message.Message):
+    __slots__ = ["taken"]
+    TAKEN_FIELD_NUMBER: _ClassVar[int]
+    taken: bool
+    def __init__(self, taken: bool = ...) -> None: ...
 
 class SetRequest(_message.Message):
-    __slots__ = ["durability", "expires_at_ms", "if_absent", "if_version_time", "if_version_writer", "in_doubt_ms", "key", "ttl_ms", "value", "version_time", "version_writer", "view", "with_version"]
+    __slots__ = ["call", "durability", "if_absent", "if_version", "key", "ttl_ms", "value", "view", "with_version"]
+    CALL_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
-    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     IF_ABSENT_FIELD_NUMBER: _ClassVar[int]
-    IF_VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
-    IF_VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
-    IN_DOUBT_MS_FIELD_NUMBER: _ClassVar[int]
+    IF_VERSION_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
-    VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
-    VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     WITH_VERSION_FIELD_NUMBER: _ClassVar[int]
+    call: CallId
     durability: Durability
-    expires_at_ms: int
     if_absent: bool
-    if_version_time: int
-    if_version_writer: int
-    in_doubt_ms: int
+    if_version: int
     key: bytes
     ttl_ms: int
     value: bytes
-    version_time: int
-    version_writer: int
     view: int
     with_version: bool
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., if_absent: bool = ..., if_version_time: _Optional[int] = ..., if_version_writer: _Optional[int] = ..., with_version: bool = ..., durability: _Optional[_Union[Durability, str]] = ..., in_doubt_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., if_version: _Optional[int] = ..., if_absent: bool = ..., with_version: bool = ...) -> None: ...
 
 class SetResponse(_message.Message):
-    __slots__ = ["condition_failed", "current_version_time", "current_version_writer", "version_time", "version_writer"]
+    __slots__ = ["condition_failed", "version"]
     CONDITION_FAILED_FIELD_NUMBER: _ClassVar[int]
-    CURRENT_VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
-    CURRENT_VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
-    VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
-    VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
     condition_failed: bool
-    current_version_time: int
-    current_version_writer: int
-    version_time: int
-    version_writer: int
-    def __init__(self, current_version_time: _Optional[int] = ..., current_version_writer: _Optional[int] = ..., condition_failed: bool = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ...) -> None: ...
+    version: int
+    def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ...) -> None: ...
+
+class ShardCopy(_message.Message):
+    __slots__ = ["buckets", "part", "since", "view"]
+    class Part(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = []
+    BUCKETS_FIELD_NUMBER: _ClassVar[int]
+    CALLS: ShardCopy.Part
+    DIGESTS: ShardCopy.Part
+    DISK: ShardCopy.Part
+    PART_FIELD_NUMBER: _ClassVar[int]
+    RECORDS: ShardCopy.Part
+    SINCE_FIELD_NUMBER: _ClassVar[int]
+    VIEW_FIELD_NUMBER: _ClassVar[int]
+    buckets: bytes
+    part: ShardCopy.Part
+    since: int
+    view: int
+    def __init__(self, part: _Optional[_Union[ShardCopy.Part, str]] = ..., view: _Optional[int] = ..., since: _Optional[int] = ..., buckets: _Optional[bytes] = ...) -> None: ...
 
 class ShardStatus(_message.Message):
     __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "digest", "epoch", "joining", "keys", "members", "shard", "source", "state", "tombstones"]
@@ -488,40 +461,22 @@ class ShardStatus(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
 
 class StoreRequest(_message.Message):
-    __slots__ = ["committed", "durable", "entries"]
-    class Committed(_message.Message):
-        __slots__ = ["key", "shard", "version_time", "version_writer"]
-        KEY_FIELD_NUMBER: _ClassVar[int]
-        SHARD_FIELD_NUMBER: _ClassVar[int]
-        VERSION_TIME_FIELD_NUMBER: _ClassVar[int]
-        VERSION_WRITER_FIELD_NUMBER: _ClassVar[int]
-        key: bytes
-        shard: int
-        version_time: int
-        version_writer: int
-        def __init__(self, shard: _Optional[int] = ..., key: _Optional[bytes] = ..., version_time: _Optional[int] = ..., version_writer: _Optional[int] = ...) -> None: ...
-    class Entry(_message.Message):
-        __slots__ = ["record", "shard", "view"]
-        RECORD_FIELD_NUMBER: _ClassVar[int]
-        SHARD_FIELD_NUMBER: _ClassVar[int]
-        VIEW_FIELD_NUMBER: _ClassVar[int]
-        record: Record
-        shard: int
-        view: int
-        def __init__(self, shard: _Optional[int] = ..., view: _Optional[int] = ..., record: _Optional[_Union[Record, _Mapping]] = ...) -> None: ...
-    COMMITTED_FIELD_NUMBER: _ClassVar[int]
-    DURABLE_FIELD_NUMBER: _ClassVar[int]
-    ENTRIES_FIELD_NUMBER: _ClassVar[int]
-    committed: _containers.RepeatedCompositeFieldContainer[StoreRequest.Committed]
-    durable: bool
-    entries: _containers.RepeatedCompositeFieldContainer[StoreRequest.Entry]
-    def __init__(self, entries: _Optional[_Iterable[_Union[StoreRequest.Entry, _Mapping]]] = ..., committed: _Optional[_Iterable[_Union[StoreRequest.Committed, _Mapping]]] = ..., durable: bool = ...) -> None: ...
+    __slots__ = ["flush", "now_ms", "runs", "views"]
+    FLUSH_FIELD_NUMBER: _ClassVar[int]
+    NOW_MS_FIELD_NUMBER: _ClassVar[int]
+    RUNS_FIELD_NUMBER: _ClassVar[int]
+    VIEWS_FIELD_NUMBER: _ClassVar[int]
+    flush: bool
+    now_ms: int
+    runs: bytes
+    views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
+    def __init__(self, runs: _Optional[bytes] = ..., now_ms: _Optional[int] = ..., flush: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ...) -> None: ...
 
 class StoreResponse(_message.Message):
-    __slots__ = ["refused"]
-    REFUSED_FIELD_NUMBER: _ClassVar[int]
-    refused: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, refused: _Optional[_Iterable[int]] = ...) -> None: ...
+    __slots__ = ["positions"]
+    POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    positions: bytes
+    def __init__(self, positions: _Optional[bytes] = ...) -> None: ...
 
 class View(_message.Message):
     __slots__ = ["epoch", "joining", "members", "shard"]
@@ -534,9 +489,6 @@ class View(_message.Message):
     members: _containers.RepeatedCompositeFieldContainer[Member]
     shard: int
     def __init__(self, shard: _Optional[int] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., joining: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
-
-class RecordKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
-    __slots__ = []
 
 class Durability(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []
