@@ -1,6 +1,8 @@
 /// One request as it came off the wire. `payload` points into the connection's input and holds for the call.
 public struct RequestFrame {
     package var method: Method
+    /// Its caller knows no shards and no views, so the node finds the shard's replicas and waits through failovers.
+    package var isRouted = false
     package var requestID: UInt32
     /// How long the caller waits, in milliseconds; 0 = it did not say.
     package var timeoutMilliseconds: UInt32
@@ -77,10 +79,23 @@ package struct LateAnswer: Sendable {
 package protocol LateAnswers: Sendable {
     func send(_ answer: LateAnswer)
     func send(contentsOf answers: [LateAnswer])
+
+    /// Makes the handler's loop run a pass.
+    func wake()
+
+    /// Sends one whole RESPONSE without a lock or a wake-up. Only the loop's own thread calls it, inside `endPass`.
+    /// All frames of a pass for one connection leave in one write.
+    func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64)
 }
 
 extension LateAnswers {
     package func send(contentsOf answers: [LateAnswer]) { for answer in answers { send(answer) } }
+
+    package func wake() {}
+
+    package func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64) {
+        send(LateAnswer(connection: connection, frames: Array(frame)))
+    }
 }
 
 /// The service as a connection meets it: answers batches of requests on the thread that read them, or later through
@@ -88,6 +103,11 @@ extension LateAnswers {
 package protocol RequestHandler: AnyObject, SendableMetatype {
     /// What is handled from now on was there at once, on whatever connection.
     func beginPass()
+
+    /// The loop has handled all events of this pass, and all answers of other nodes. It now writes the late answers
+    /// and the requests to other nodes, and then waits.
+    /// - Returns: in how many milliseconds at the latest the handler wants the next pass; 0 = at once.
+    func endPass(now: UInt64) -> Int
 
     /// Answers `requests` in order, each with one RESPONSE frame appended to `output` unless its answer comes later,
     /// and returns how many: at least one; fewer than all when `output` holds `outputLimit` bytes or more, or the
@@ -108,7 +128,7 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     var lateBytes: Int { get }
 
     /// Begins to answer a request that may take long. The payload holds for the call.
-    /// - Returns: what writes the RESPONSE; nil = it is in `output`.
+    /// - Returns: what writes the RESPONSE; nil = it is in `output`, or `lateCount` has risen and it comes late.
     func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)?
 
     /// Answers `requests` in order, each of which came alone on a connection of its own. `answered` is called behind
@@ -144,6 +164,7 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
 /// An answer that is written in steps of a fraction of a millisecond. Between two steps its thread serves others.
 package protocol LongAnswer: AnyObject {
     /// Appends a part of the RESPONSE to `output`, which holds the earlier ones. True = that was the last part.
+    /// If `output` is empty then, `lateCount` has risen and the answer comes late.
     func step(now: UInt64, output: OutputBuffer) -> Bool
 }
 
@@ -151,6 +172,7 @@ extension RequestHandler {
     package var lateCount: Int { 0 }
     package var lateBytes: Int { 0 }
     package func beginPass() {}
+    package func endPass(now: UInt64) -> Int { .max }
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }
     package func isAnonymous(connection: UInt64) -> Bool { false }
