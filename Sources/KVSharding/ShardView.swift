@@ -35,21 +35,31 @@ package struct ShardView: Sendable, Hashable {
     package var recovering: [Replica]
     /// The number of the view in which the shard last began empty, or with outdated records.
     package var began: UInt64
+    /// The number of the last view that followed the loss of all members' memory, with or without disks, or a time in
+    /// which the shard had no nodes; 0 = there was none.
+    package var memorySince: UInt64
 
-    package static let firstNumber: UInt64 = 2
+    /// The number of a shard's first view: the seconds since 2026, so that a new cluster's versions are above an older
+    /// one's. A clock that is far ahead still leaves half of the numbers.
+    package static func firstNumber(wallMilliseconds: UInt64) -> UInt64 {
+        let start: UInt64 = 1_767_225_600
+        return min(max(wallMilliseconds / 1000, start + 2) - start, 1 << 31)
+    }
 
     package init(
         number: UInt64,
         members: [Replica],
         joining: [Replica] = [],
         recovering: [Replica] = [],
-        began: UInt64
+        began: UInt64,
+        memorySince: UInt64 = 0
     ) {
         self.recovering = recovering
         self.number = number
         self.members = members
         self.joining = joining
         self.began = began
+        self.memorySince = memorySince
     }
 
     package var replicas: [Replica] { members + joining }
@@ -69,7 +79,7 @@ package struct ShardView: Sendable, Hashable {
 
 extension ShardView {
     /// `{"view": 7, "began": 2, "members": [["n1", 12, 4711, 2]], "joining": []}`: a replica's node, incarnation,
-    /// process, first view. `recovering` follows where it is not empty.
+    /// process, first view. `recovering` and `memorySince` follow where the view has them.
     package var json: [UInt8] {
         func list(_ replicas: [Replica]) -> String {
             replicas.map { "[\(JSONText.quoted($0.node)), \($0.incarnation), \($0.process), \($0.joined)]" }
@@ -78,6 +88,7 @@ extension ShardView {
         var text =
             "{\"view\": \(number), \"began\": \(began), \"members\": [\(list(members))], \"joining\": [\(list(joining))]"
         if !recovering.isEmpty { text += ", \"recovering\": [\(list(recovering))]" }
+        if memorySince > 0 { text += ", \"memorySince\": \(memorySince)" }
         return Array((text + "}").utf8)
     }
 
@@ -90,6 +101,7 @@ extension ShardView {
         let recovering = document["recovering"] == nil ? [] : Self.replicas(document["recovering"])
         guard let recovering else { return nil }
         self.init(number: number, members: members, joining: joining, recovering: recovering, began: began)
+        memorySince = document.number("memorySince") ?? 0
     }
 
     private static func replicas(_ value: JSONValue?) -> [Replica]? {

@@ -1,4 +1,5 @@
 import KVSharding
+import KVWire
 
 /// What a node knows of one shard, and its own replica, if it has one.
 struct Replica: Sendable {
@@ -37,7 +38,7 @@ struct Replica: Sendable {
 
     /// The view in which it became the primary.
     var primarySince: UInt64 = 0
-    /// It knows all that may not be committed.
+    /// It has the tails of all other replicas.
     var isReady = false
     /// Who has told it, and who is being asked.
     var gathered: Set<String> = []
@@ -50,6 +51,8 @@ struct Replica: Sendable {
 
     /// A compare-and-set is under way.
     var isProposed = false
+    /// The primary wants a view with a greater number than this.
+    var raiseAbove: UInt64 = 0
     /// The members that the proposal drops: they get no grant until it is decided (R8).
     var dropping: Set<String> = []
     /// The answer to a proposal was lost.
@@ -58,6 +61,11 @@ struct Replica: Sendable {
     var givenUp: Set<String> = []
 
     init(shard: Int) { self.shard = shard }
+
+    /// The view as the registry has it.
+    var viewEntry: HeartbeatResponse.Entry? {
+        view.map { HeartbeatResponse.Entry(key: "shard/\(shard)", value: $0.json, revision: revision) }
+    }
 
     /// The other replicas.
     func others(than node: String) -> [ShardView.Replica] { view?.replicas.filter { $0.node != node } ?? [] }

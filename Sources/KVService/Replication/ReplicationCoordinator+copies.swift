@@ -75,8 +75,6 @@ extension ReplicationCoordinator {
         let missing = others.map(\.node).filter { !replica.gathered.contains($0) }
         if missing.isEmpty {
             change(shard) { $0.isReady = true }
-            // Behind the publication of this step, by which it decides.
-            if !isRecovery { actions.append(.settle(shard)) }
             return
         }
         guard now >= replica.gatherAt else {

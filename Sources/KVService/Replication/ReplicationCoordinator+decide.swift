@@ -49,7 +49,10 @@ extension ReplicationCoordinator {
             return replica.isReady ? .change(next) : .stay
         }
         // The map gives the shard to no node.
-        if assigned.isEmpty { return .change(ShardView(number: next.number, members: [], began: view.began)) }
+        if assigned.isEmpty {
+            (next.members, next.joining) = ([], [])
+            return .change(next)
+        }
         var waits = false
         for member in view.members where member.node != node {
             switch fate(of: member, replica) {
@@ -73,6 +76,10 @@ extension ReplicationCoordinator {
             } else {
                 next.members.removeAll { $0.node == node }
             }
+        }
+        if isPrimary(replica), replica.raiseAbove >= view.number {
+            next.number = replica.raiseAbove + 1
+            return .change(next)
         }
         // Equal: a change whose outcome is unknown is taken back for certain.
         if next.hasSameReplicas(as: view) && !replica.isInDoubt { return waits ? .wait : .stay }

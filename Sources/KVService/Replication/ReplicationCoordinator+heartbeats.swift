@@ -141,16 +141,7 @@ extension ReplicationCoordinator {
         heard(of: index, process: request.process)
         let known = request.knownProcess == process ? request.knownChange : 0
         let isBehind = request.knownProcess != process || known < changeCount
-        if isBehind {
-            response.views = replicas.compactMap { replica in
-                guard replica.change > known, let view = replica.view else { return nil }
-                return HeartbeatResponse.Entry(
-                    key: "shard/\(replica.shard)",
-                    value: view.json,
-                    revision: replica.revision
-                )
-            }
-        }
+        if isBehind { response.views = replicas.compactMap { $0.change > known ? $0.viewEntry : nil } }
         // R7: no grant for a replica that may not know who the others are.
         let isRefused = isBehind || peers[index].dropCount > 0 || isSilent(index)
         // R8: the earlier process of a node is about to be dropped.

@@ -80,7 +80,6 @@ extension ReplicationCoordinator {
             }
             replica.owesHandover = wasPrimary && !isNowPrimary && joined > 0
         }
-        if isNowPrimary, view.recovering.isEmpty, old?.recovering.isEmpty == false { actions.append(.settle(shard)) }
         report(shard, view, after: old, joined: joined)
         mark(shard)
     }
@@ -94,10 +93,7 @@ extension ReplicationCoordinator {
         }
         // One that joins leaves its disk to the primary, which merges it.
         let isFromDisk = view.member(node) != nil && view.recovering.contains { $0.node == node }
-        if joined > 0 {
-            let isAfterLoss = view.began == joined && old.view?.members.isEmpty == false
-            actions.append(.host(shard, fromDisk: isFromDisk, afterLoss: isAfterLoss))
-        }
+        if joined > 0 { actions.append(.host(shard, fromDisk: isFromDisk)) }
         if old.isCopying { copyCount -= 1 }
         // A replica that failed pauses before it joins again. One that the map has moved does not.
         let hasFailed = joined == 0 && old.joined > 0 && map?.members(of: shard).contains(node) == true

@@ -21,6 +21,11 @@ extension ReplicationCoordinator {
                 isFull: others.contains { !peers[peerIndex[$0]!].hasRoom }
             ),
             view: view.number,
+            viewEntry: replica.viewEntry,
+            joined: replica.joined,
+            streamStart: max(view.began, view.memorySince),
+            isAfterLoss: view.memorySince > 0,
+            isFirstMember: isPrimary(replica),
             others: others,
             withoutDisk: others.filter { !hasDisk($0) },
             withFailingDisk: others.filter { peers[peerIndex[$0]!].isDiskBehind },

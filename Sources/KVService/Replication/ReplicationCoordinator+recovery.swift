@@ -36,7 +36,9 @@ extension ReplicationCoordinator {
         if sources.isEmpty { sources = olderDisks(of: view, replica) }
         if sources.isEmpty {
             // What a joining replica has copied is all that is left.
-            if let joiner { return .change(ShardView(number: number, members: [joiner], began: number)) }
+            if let joiner {
+                return .change(ShardView(number: number, members: [joiner], began: number, memorySince: number))
+            }
             return .change(emptyView(after: view, wanted))
         }
         // A node that has a part of it copies less.
@@ -49,7 +51,9 @@ extension ReplicationCoordinator {
             joined: number
         )
         let began = sources.contains(where: \.isOutdated) ? number : view.began
-        return .change(ShardView(number: number, members: [joiner ?? mine], recovering: sources, began: began))
+        return .change(
+            ShardView(number: number, members: [joiner ?? mine], recovering: sources, began: began, memorySince: number)
+        )
     }
 
     /// The replicas that had every acknowledged write, and left a disk. A primary that still merges those of others
@@ -105,7 +109,7 @@ extension ReplicationCoordinator {
 
     /// All nodes that the map wants and that are there begin together, with nothing.
     func emptyView(after view: ShardView?, _ wanted: [String]) -> ShardView {
-        let number = (view?.number ?? ShardView.firstNumber - 1) + 1
+        let number = view.map { $0.number + 1 } ?? ShardView.firstNumber(wallMilliseconds: wall)
         let members = wanted.compactMap { name -> ShardView.Replica? in
             guard name == node || isInContact(name), let registration = registrations[name] else { return nil }
             return ShardView.Replica(
@@ -115,6 +119,6 @@ extension ReplicationCoordinator {
                 joined: number
             )
         }
-        return ShardView(number: number, members: members, began: number)
+        return ShardView(number: number, members: members, began: number, memorySince: view == nil ? 0 : number)
     }
 }

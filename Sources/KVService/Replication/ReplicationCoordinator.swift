@@ -22,7 +22,7 @@ struct ReplicationCoordinator: Sendable {
     let process: UInt64
     let times: ReplicationTimes
     let startedAt: UInt64
-    let ablations: Set<Ablation>
+    let ablations: Ablations
 
     /// This process's registration; 0 = it has none yet, and takes part in nothing.
     var incarnation: UInt64 = 0
@@ -80,7 +80,7 @@ struct ReplicationCoordinator: Sendable {
         process: UInt64,
         shardCount: Int,
         times: ReplicationTimes,
-        ablations: Set<Ablation> = [],
+        ablations: Ablations = [],
         now: UInt64
     ) {
         self.node = node
@@ -116,6 +116,9 @@ struct ReplicationCoordinator: Sendable {
             gathered(shard, view: view, from: name, isDone: isDone)
         case .handedOver(let shard, let view): handedOver(shard, view: view)
         case .unanswered(let name): unanswered(name)
+        case .raiseView(let shard, let above):
+            change(shard) { $0.raiseAbove = max($0.raiseAbove, above) }
+            mark(shard)
         case .leave: leave()
         case .recover(let request): recover(request)
         }

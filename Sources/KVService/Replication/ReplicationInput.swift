@@ -18,12 +18,14 @@ enum ReplicationInput: Sendable {
     case ended(Set<UInt64>)
     /// The copy for the replica that joined in this view has ended.
     case copied(shard: Int, joined: UInt64, Result<Void, RPCError>)
-    /// A replica has told the primary of a view what is not committed, or has not.
+    /// A replica has given the primary of a view its tail. If not, it is asked again in the newest view.
     case gathered(shard: Int, view: UInt64, node: String, isDone: Bool)
-    /// The primary of this view has asked this node what is not committed.
+    /// The primary of this view has asked this node for its tail.
     case handedOver(shard: Int, view: UInt64)
     /// A node does not answer to what it is given to store.
     case unanswered(node: String)
+    /// The shard needs a view whose number is above this one. Only the primary acts on it.
+    case raiseView(shard: Int, above: UInt64)
     /// The process is about to end.
     case leave
     /// An operator gives up a node's copy of a shard; answered by an action of the same step.
@@ -35,8 +37,7 @@ enum ReplicationAction: Sendable {
     // On this node, done before anything else happens to it.
 
     /// Have a store for the shard: empty, or with what was on the disk.
-    /// - Parameter afterLoss: the shard had records, and all are lost.
-    case host(Int, fromDisk: Bool, afterLoss: Bool)
+    case host(Int, fromDisk: Bool)
     /// What was on the disk of a shard is not needed any more.
     case forgetDisk(Int)
     /// Forget the shard's records and its store.
@@ -58,10 +59,8 @@ enum ReplicationAction: Sendable {
     case findEnded([UInt64])
     /// Copy the shard from another node, for the replica that joined in this view.
     case copy(shard: Int, joined: UInt64, source: String)
-    /// Take over what another replica does not know to be committed, or what another node has found on its disk.
+    /// Take over the tail of another replica, or what another node has found on its disk.
     case gather(shard: Int, view: UInt64, node: String, isOfDisk: Bool)
-    /// Bring the records that may not be committed to all replicas.
-    case settle(Int)
 }
 
 /// What the rest of the node knows of a shard.
@@ -69,6 +68,18 @@ struct Publication: Sendable, Hashable {
     var role = ReplicaRole()
     /// The view's number; 0 = the node has no replica.
     var view: UInt64 = 0
+    /// The view as the registry has it.
+    var viewEntry: HeartbeatResponse.Entry?
+    /// The number of the view in which this node's replica joined.
+    var joined: UInt64 = 0
+    /// The number of the view in which the shard's stream began. No replica has an older entry.
+    var streamStart: UInt64 = 0
+    /// The shard had an earlier stream, whose calls are forgotten.
+    var isAfterLoss = false
+    /// This node is the view's primary, ready or not.
+    var isFirstMember = false
+    /// Why the shard takes no writes now; nil = it has enough members.
+    var tooFewMembers: String?
     /// The other replicas' nodes.
     var others: [String] = []
     /// Those of them that have no disk, and those whose disk fails.
