@@ -12,11 +12,10 @@ from frames import frames
 from keys import keys
 from numbers_of_the_protocol import numbers
 from shard_maps import shard_maps
-from values import ttl, versions
+from values import ttl
 
 FILES = {
     "numbers.json": numbers, "frames.json": frames, "keys.json": keys, "shardmaps.json": shard_maps, "ttl.json": ttl,
-    "versions.json": versions,
 }  # fmt: skip
 
 

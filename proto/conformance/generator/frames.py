@@ -7,8 +7,8 @@ from peer_frames import samples
 
 MAX_U64, MAX_I64, NOW = str(2**64 - 1), str(2**63 - 1), str(1_700_000_000_000)
 EVERY_BYTE = bytes(range(256)).hex()
-VERSION = {"version_time": str((1_700_000_000_000 << 16) + 7), "version_writer": "81985529216486895"}
-GREATEST_VERSION = {"version_time": MAX_U64, "version_writer": MAX_U64}
+VERSION = str(31_000_000 << 32 | 7)
+CALL = {"client": "81985529216486895", "number": "300", "first_open": "298", "began_ms": NOW}
 VIEW = {
     "shard": 3,
     "epoch": "7",
@@ -67,7 +67,7 @@ def get_frames():
     yield request(
         "get: every field",
         method,
-        {"key": EVERY_BYTE, "with_metadata": True, "metadata_only": True, "stale_allowed": True},
+        {"key": EVERY_BYTE, "with_metadata": True, "metadata_only": True, "stale_allowed": True, "view": "7"},
         2**32 - 1,
         2**32 - 1,
     )
@@ -79,71 +79,57 @@ def get_frames():
     yield response(
         "get: every field",
         method,
-        {
-            "value": EVERY_BYTE,
-            "was_found": True,
-            "ttl_ms_remaining": MAX_I64,
-            **GREATEST_VERSION,
-            "expires_at_ms": MAX_U64,
-        },
+        {"value": EVERY_BYTE, "was_found": True, "ttl_ms_remaining": MAX_I64, "version": MAX_U64},
         2**32 - 1,
         65535,
     )
-    yield response("get: deleted", method, {**VERSION, "kind": "DELETED"})
-    yield response("get: expired", method, {**VERSION, "expires_at_ms": "1", "kind": "EXPIRED"})
 
 
 def write_frames():
     method = "kv.Kv.Set"
-    current_version = {"current_version_time": "7", "current_version_writer": "8"}
-    yield request("set", method, {"key": b"apple".hex(), "value": b"red".hex(), "ttl_ms": "60000"})
-    condition = {"if_version_time": "1", "if_version_writer": MAX_U64}
-    every = {"view": "2", **VERSION, **condition, "durability": "MEMORY", "in_doubt_ms": 2**32 - 1}
-    yield request(
-        "set: every field",
-        method,
-        {
-            "key": EVERY_BYTE,
-            "value": EVERY_BYTE,
-            "ttl_ms": MAX_I64,
-            "expires_at_ms": NOW,
-            "if_absent": True,
-            "with_version": True,
-            **every,
-        },
-    )
+    apple = {"key": b"apple".hex(), "value": b"red".hex()}
+    yield request("set", method, {**apple, "ttl_ms": "60000"})
+    yield request("set: with a call id", method, {**apple, "view": "7", "call": CALL})
+    yield request("set: of a caller that knows no shards", method, {**apple, "call": {"client": "1", "began_ms": NOW}})
+    every = {"view": "2", "call": dict.fromkeys(CALL, MAX_U64), "durability": "MEMORY", "if_version": MAX_U64}
+    only_set = {"value": EVERY_BYTE, "ttl_ms": MAX_I64, "if_absent": True, "with_version": True}
+    yield request("set: every field", method, {"key": EVERY_BYTE, **only_set, **every})
     yield request("set: a negative TTL", method, {"key": "61", "ttl_ms": "-1"})
     yield request("set: the most negative TTL", method, {"key": "61", "ttl_ms": str(-(2**63))})
-    yield request("set: half a version", method, {"key": "61", "version_writer": "1"})
     yield request("set: a value of 16,384 bytes", method, {"key": "00ff", "value": "5a" * 16384})
-    yield response("set: taken", method, {})
-    yield response("set: superseded", method, {"current_version_time": MAX_U64, "current_version_writer": "1"})
-    yield response("set: the key has a value", method, {**current_version, "condition_failed": True})
+    yield response("set: done", method, {})
+    yield response("set: done, with its version", method, {"version": VERSION})
+    yield response("set: the key has a value", method, {"condition_failed": True, "version": MAX_U64})
     yield response("set: the key has no value", method, {"condition_failed": True})
-    yield response("set: taken, with its version", method, VERSION)
     method = "kv.Kv.Delete"
     yield request("delete", method, {"key": b"apple".hex()})
     yield request("delete: every field", method, {"key": EVERY_BYTE, **every})
-    yield response("delete: taken", method, {})
-    yield response("delete: another version", method, {**current_version, "condition_failed": True})
-    yield response("delete: superseded", method, {"current_version_time": "1", "current_version_writer": MAX_U64})
+    yield response("delete: done", method, {})
+    yield response("delete: another version", method, {"condition_failed": True, "version": VERSION})
+    method = "kv.Kv.ReplicateSet"
+    yield request("replicate", method, {**apple, "view": "7", "call": CALL})
+    yield response("replicate: taken", method, {"taken": True})
+    yield response("replicate: declined", method, {})
+    method = "kv.Kv.RaiseVersions"
+    yield request("raise versions", method, {"shard": 3, "above": VERSION})
+    yield response("raise versions", method, {})
 
 
 def other_frames():
     method = "kv.Kv.GetShardContents"
     yield request("contents: all at once", method, {"shard": 1})
-    yield request(
-        "contents: a page",
-        method,
-        {"shard": 1048576, "page_token": "00ff61", "max_page_bytes": 2**32 - 1, "with_tombstones": True},
-    )
+    yield request("contents: a page", method, {"shard": 1048576, "page_token": "00ff61", "max_page_bytes": 2**32 - 1})
+    copy = {"part": "DISK", "view": "7", "since": VERSION, "buckets": "00ff"}
+    yield request("contents: for a server", method, {"shard": 1, "copy": copy})
     values = [
-        {"key": "61", "value": b"red".hex(), "ttl_ms_remaining": "1", **VERSION, "expires_at_ms": NOW},
-        {"key": "00", **GREATEST_VERSION, "kind": "DELETED"},
-        {"key": EVERY_BYTE, "expires_at_ms": "1", **VERSION, "kind": "EXPIRED"},
+        {"key": "61", "value": b"red".hex(), "ttl_ms_remaining": "1", "version": VERSION},
+        {"key": EVERY_BYTE, "version": MAX_U64},
     ]
     yield response("contents: the last page, empty", method, {})
     yield response("contents: a page", method, {"values": values, "next_page_token": "00ff"})
+    for_servers = {"horizon": VERSION, "digests": ["1", MAX_U64], "calls": "00ff", "wall_ms": NOW}
+    tombstone = {"key": "00", "version": VERSION, "deleted": True}
+    yield response("contents: for a server", method, {"values": [tombstone], **for_servers})
     method = "kv.Kv.GetStatus"
     yield request("status", method, {})
     view = {"epoch": "7", "members": VIEW["members"], "joining": VIEW["joining"]}
@@ -206,7 +192,7 @@ def connection_frames():
     limits = {"max_key_bytes": 65536, "max_value_bytes": 67108864, "max_payload_bytes": 67175424}
     names = {"node": "n1", "server_version": "1.0.0", "map_epoch": "7"}
     names |= {"cluster": "0123", "process": MAX_U64, "challenge": "00ff"}
-    yield frame("hello", "HELLO", "Hello", {"server_time_ms": NOW, "protocol_version": 1, **limits, **names})
+    yield frame("hello", "HELLO", "Hello", {"server_time_ms": NOW, "protocol_version": 2, **limits, **names})
     yield frame("hello of a server that says nothing", "HELLO", "Hello", {})
     yield frame("cancel", "CANCEL", request_id=7)
     yield frame("ping", "PING", request_id=9)
@@ -229,9 +215,11 @@ def refusals():
     for status in STATUSES[1:]:
         yield refusal(f"a refusal: {status}", status, "none", {"message": f"why: {status}", "server_time_ms": NOW})
     for reason, _, status in REASONS[1:]:
-        fields = {"message": "why – ü", "server_time_ms": NOW} | (
-            {"view": VIEW} if reason in ("wrongView", "notHosted", "notReady") else {}
-        )
+        fields = {"message": "why – ü", "server_time_ms": NOW}
+        if reason in ("wrongView", "notHosted", "notReady"):
+            fields["view"] = VIEW
+        if reason == "tooOld":
+            fields["call_floor_ms"] = str(int(NOW) + 10_000)
         yield refusal(f"a refusal: {reason}", status, reason, fields, load=1, retry_after_ms=250)
     yield refusal("a refusal that says nothing", "UNAVAILABLE", "notReady", {}, load=65535, retry_after_ms=65535)
     yield refusal("a refusal with a view without members", "NOT_FOUND", "notHosted", {"view": {"shard": 1}})
@@ -244,7 +232,7 @@ def frames():
     missing = set(SCHEMA.messages) - seen - nested
     assert not missing, f"no frame holds {missing}"
     return {
-        "preface": b"ShardKV\x01".hex(),
+        "preface": b"ShardKV\x02".hex(),
         "frames": encoded,
         "tolerated": tolerated(),
         "malformed": malformed(),

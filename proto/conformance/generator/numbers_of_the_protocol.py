@@ -7,18 +7,19 @@ STATUSES = (
     "RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE "
     "DATA_LOSS UNAUTHENTICATED"
 ).split()
-# Each reason's name, its number and the status that it goes with; 3, 4 and 7 were reasons of earlier releases.
+# Each reason's name, its number and the status that it goes with.
 REASONS = [
-    ("none", 0, None), ("wrongView", 1, "ABORTED"), ("notReady", 2, "UNAVAILABLE"), ("indeterminate", 5, "UNKNOWN"),
-    ("notHosted", 6, "NOT_FOUND"), ("memoryFull", 8, "RESOURCE_EXHAUSTED"), ("draining", 9, "UNAVAILABLE"),
-    ("tooLarge", 10, "RESOURCE_EXHAUSTED"), ("overloaded", 11, "RESOURCE_EXHAUSTED"),
-    ("stalePage", 12, "FAILED_PRECONDITION"), ("refused", 13, "UNAVAILABLE"), ("stranger", 14, "UNAVAILABLE"),
+    ("none", 0, None), ("wrongView", 1, "ABORTED"), ("notReady", 2, "UNAVAILABLE"),
+    ("tooOld", 3, "FAILED_PRECONDITION"), ("indeterminate", 5, "UNKNOWN"), ("notHosted", 6, "NOT_FOUND"),
+    ("memoryFull", 8, "RESOURCE_EXHAUSTED"), ("draining", 9, "UNAVAILABLE"), ("tooLarge", 10, "RESOURCE_EXHAUSTED"),
+    ("overloaded", 11, "RESOURCE_EXHAUSTED"), ("stalePage", 12, "FAILED_PRECONDITION"), ("refused", 13, "UNAVAILABLE"),
+    ("stranger", 14, "UNAVAILABLE"),
 ]  # fmt: skip
 
 
 def numbers():
     return {
-        "protocol_version": 1,
+        "protocol_version": 2,
         "header_bytes": 16,
         "frame_types": FRAME_TYPES,
         "statuses": {name: number for number, name in enumerate(STATUSES)},

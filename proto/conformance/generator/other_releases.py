@@ -17,7 +17,6 @@ def tolerated():
         return header(len(payload), changes.get("frame_type", 3), changes.get("flags", 0), code, 1, 0) + payload
 
     get = {"message": "GetResponse", "fields": {"value": "61", "was_found": True}, "status": "OK", "reason": "none"}
-    later_kind = found + key(7, 0) + varint(9)
     reversed_fields = key(2, 0) + varint(1) + key(1, 2) + prefixed(b"a")
     twice = key(1, 2) + prefixed(b"b") + found
     return [
@@ -25,7 +24,6 @@ def tolerated():
         reads("fields in another order", answer(reversed_fields), **get),
         reads("of a field that is there twice, the last counts", answer(twice), **get),
         reads("unknown flags are ignored", answer(found, flags=0xFE), **get),
-        reads("an unknown value of an enum is the first one", answer(later_kind), **get),
         reads(
             "an unknown status is UNKNOWN",
             answer(b"", 200),
@@ -54,7 +52,7 @@ def malformed():
         "a field's key that is cut off": b"\x80",
         "a varint of 11 bytes": b"\x18" + b"\xff" * 11,
         "a group": b"\x0b",
-        "8 bytes that are cut off": b"\x29" + bytes(7),
+        "8 bytes that are cut off": b"\x21" + bytes(7),
         "4 bytes that are cut off": b"\x85\x7d" + bytes(3),
     }
     return [{"name": name, "payload": payload.hex(), "message": "SetRequest"} for name, payload in payloads.items()]

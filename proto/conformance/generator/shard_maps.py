@@ -61,6 +61,7 @@ def valid():
         {**one, "n0": {"address": "i", "port": 1}},
         {1: ["n1", "n0"]},
     )
+    yield valid_map("a minimum of members", text(shards='"1":["n1"]', more=',"minMembers":1'), 4, one, {1: ["n1"]})
     yield valid_map("epoch 0", text(more=',"epoch":0'), 4, one, {}, epoch=0)
     yield valid_map("the greatest epoch", text(more=',"epoch":9223372036854775807'), 4, one, {}, epoch=2**63 - 1)
     yield valid_map("the most shards", text("1048576", shards='"1048576":["n1"]'), 1 << 20, one, {1 << 20: ["n1"]})

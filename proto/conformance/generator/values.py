@@ -1,11 +1,11 @@
-"""ttl.json, versions.json: arithmetic on 64 bits."""
+"""ttl.json: arithmetic on 64 bits."""
 
 MAX_I64, MAX_U64 = 2**63 - 1, 2**64 - 1
 NOW = 1_700_000_000_000
 
 
 def ttl():
-    """The server's arithmetic, which a client that computes `expires_at_ms` shares."""
+    """How a server turns a time to live into a deadline, and back."""
     deadlines = [
         {"ttl_ms": str(ttl), "now": str(now), "expires_at_ms": str(0 if ttl == 0 else min(now + ttl, MAX_U64))}
         for ttl in (0, 1, 2, 999, 60_000, 2**31, 2**53 + 1, MAX_I64 - 1, MAX_I64)
@@ -24,36 +24,3 @@ def ttl():
         "states": states,
         "refused_ttl_ms": [str(ttl) for ttl in (-1, -2, -60_000, -(2**31), -(2**53) - 1, -MAX_I64, -MAX_I64 - 1)],
     }
-
-
-def versions():
-    parts = [
-        0,
-        1,
-        2,
-        0xFFFF,
-        0x10000,
-        2**31,
-        2**32,
-        NOW << 16,
-        (NOW << 16) + 1,
-        (NOW + 1) << 16,
-        2**63 - 1,
-        2**63,
-        MAX_U64 - 1,
-        MAX_U64,
-    ]
-    ascending = [
-        {"time": str(time), "writer": str(writer)} for time in parts for writer in (0, 1, 2**63 - 1, 2**63, MAX_U64)
-    ]
-    times = [
-        {"milliseconds": str(milliseconds), "counter": counter, "time": str(milliseconds * 65536 + counter)}
-        for milliseconds in (0, 1, NOW, 2**47, 2**48 - 1)
-        for counter in (0, 1, 32768, 65535)
-    ]
-    stamps = [
-        {"clock_ms": str(clock), "greatest_seen": str(last), "time": str(max(clock << 16, last + 1))}
-        for last in (0, NOW << 16, (NOW << 16) + 5, (NOW << 16) + 65535, (NOW + 1500) << 16, MAX_U64 - 1)
-        for clock in (0, NOW - 1, NOW, NOW + 1)
-    ]
-    return {"ascending": ascending, "times": times, "stamps": stamps}
