@@ -9,7 +9,7 @@ FRAME_TYPES = {"HELLO": 1, "REQUEST": 2, "RESPONSE": 3, "CANCEL": 4, "PING": 5, 
 
 
 class Schema:
-    """The messages, enums and methods of kv.proto. A message within another is called Outer.Inner."""
+    """The messages, enums and methods of kv.proto. A type within a message is called Outer.Inner."""
 
     STATEMENT = re.compile(
         r"reserved [^;]*;"
@@ -33,7 +33,8 @@ class Schema:
                 number = self.services.index(outer) << 8 | place
                 self.methods[f"kv.{outer}.{found['method']}"] = (number, found["request"], found["response"])
             elif found["field"]:
-                kind = f"{outer}.{found['kind']}" if f"{outer}.{found['kind']}" in self.messages else found["kind"]
+                inner = f"{outer}.{found['kind']}"
+                kind = inner if inner in self.messages or inner in self.enums else found["kind"]
                 self.messages[outer].append((int(found["number"]), found["field"], kind, bool(found["many"])))
             elif found["value"]:
                 self.enums[outer][found["value"]] = int(found["value_number"])
