@@ -8,6 +8,8 @@ let settings: [SwiftSetting] = [
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
     .enableUpcomingFeature("InferIsolatedConformances"),
     .enableUpcomingFeature("ImmutableWeakCaptures"),
+    // Switches that leave out a rule, so that tests can show that the rule is needed.
+    .define("ABLATIONS", .when(configuration: .debug)),
 ]
 
 /// The modules by layer: a target depends on layers below its own, never on a neighbour.
@@ -342,3 +344,11 @@ let package = Package(
         ),
     ]
 )
+
+// A release build has the switches only on request. Few targets ask for them, so few are built again.
+if Context.environment["SHARDKV_ABLATIONS"] == "1" {
+    let names = ["KVLog", "KVService", "ShardKVCommand", "Simulation", "Simulate", "Chaos"]
+    for target in package.targets where names.contains(target.name) || target.isTest {
+        target.swiftSettings = settings + [.define("ABLATIONS", .when(configuration: .release))]
+    }
+}

@@ -5,7 +5,7 @@ struct Catalog: Sendable {
     let disk: any Disk
     let segmentBytes: Int
     private let reservedSegments: Int
-    let ablations: Set<LogAblation>
+    let ablations: LogAblations
     /// What the next manifest says. The one on the disk may be older until `commit` returns.
     var manifest: Manifest {
         didSet { isCommitted = false }

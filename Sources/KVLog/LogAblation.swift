@@ -17,3 +17,22 @@ package enum LogAblation: String, Sendable, CaseIterable {
     /// Nothing remembers that records were dropped.
     case incompleteMark = "incomplete-mark"
 }
+
+/// The rules that are left out. Unless the build defines `ABLATIONS` it is always empty, and the compiler removes the
+/// code that it would switch on.
+package struct LogAblations: Sendable, ExpressibleByArrayLiteral {
+    #if ABLATIONS
+        private let rules: Set<LogAblation>
+
+        package init(_ rules: some Sequence<LogAblation>) { self.rules = Set(rules) }
+
+        func contains(_ rule: LogAblation) -> Bool { rules.contains(rule) }
+    #else
+        package init(_ rules: some Sequence<LogAblation>) {}
+
+        @inline(always)
+        func contains(_ rule: LogAblation) -> Bool { false }
+    #endif
+
+    package init(arrayLiteral rules: LogAblation...) { self.init(rules) }
+}

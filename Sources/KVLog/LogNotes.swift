@@ -58,7 +58,7 @@ final class LogNotes: Sendable {
 
     private static func header(_ name: String, _ note: Note) -> RecordHeader {
         RecordHeader(
-            version: Version(time: note.number, writer: 0),
+            version: Version(rawValue: note.number),
             deadline: 0,
             kind: .note,
             keyBytes: name.utf8.count,

@@ -33,7 +33,6 @@ extension LogRecord {
         switch header.kind {
         case .live: kind = .live
         case .deleted: kind = .deleted
-        case .expired: kind = .expired
         case .note: return nil
         }
         self.init(key: key, value: value, version: header.version, deadline: header.deadline, kind: kind)

@@ -28,7 +28,7 @@ struct Manifest: Sendable, Equatable {
 
     /// Two files with the same content, so that damage to one of them does no harm.
     static let names = ["manifest", "manifest.copy"]
-    static let format = 2
+    static let format = 3
 
     init(identity: LogIdentity) {
         self.identity = identity

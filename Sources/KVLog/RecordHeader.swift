@@ -1,16 +1,15 @@
 import KVCore
 
-/// What stands before a record's key and value in a file. Shape: five varints (docs/log.md).
+/// What stands before a record's key and value in a file. Shape: four varints (docs/log.md).
 ///
-/// Neighbours in a frame mostly share their writer and the upper bits of their times, so only the bits that differ from
-/// the previous header are written.
+/// Neighbours in a frame mostly share the upper bits of their versions and deadlines, so only the bits that differ
+/// from the previous header are written.
 struct RecordHeader {
     enum Kind: UInt64 {
         case live = 0
         case deleted = 1
-        case expired = 2
-        /// A note: the key is its name, the version's time its number.
-        case note = 3
+        /// A note: the key is its name, the version its number.
+        case note = 2
     }
 
     var version = Version.none
@@ -19,8 +18,8 @@ struct RecordHeader {
     var keyBytes = 0
     var valueBytes = 0
 
-    /// Two lengths of 5 bytes, and three numbers of 10.
-    private static let maxBytes = 40
+    /// Two lengths of 5 bytes, and two numbers of 10, rounded up.
+    private static let maxBytes = 32
 
     /// The room that the record needs in a frame. A multiple of 8, so the frame's padding fits too.
     var maxRecordBytes: Int { Self.maxBytes + (keyBytes + valueBytes + 7) & ~7 }
@@ -31,8 +30,7 @@ struct RecordHeader {
         var next = start
         next.put(varint: UInt64(keyBytes) << 2 | kind.rawValue)
         next.put(varint: UInt64(valueBytes))
-        next.put(varint: version.time ^ previous.version.time)
-        next.put(varint: version.writer ^ previous.version.writer)
+        next.put(varint: version.rawValue ^ previous.version.rawValue)
         next.put(varint: deadline ^ previous.deadline)
         return next
     }
@@ -41,32 +39,26 @@ struct RecordHeader {
 extension RecordHeader {
     @inline(always)
     init(_ record: LogRecord) {
-        let kind: Kind =
-            switch record.kind {
-            case .live: .live
-            case .deleted: .deleted
-            case .expired: .expired
-            }
         self.init(
             version: record.version,
             deadline: record.deadline,
-            kind: kind,
+            kind: record.kind == .live ? .live : .deleted,
             keyBytes: record.key.count,
             valueBytes: record.value.count
         )
     }
 
-    /// Takes a header from the start of `bytes`. Nil = they end before the record does.
+    /// Takes a header from the start of `bytes`. Nil = they end before the record does, or it has no known kind.
     @inline(__always)
     init?(taking bytes: inout UnsafeRawBufferPointer, after previous: RecordHeader) {
-        guard let first = bytes.takeVarint(), let value = bytes.takeVarint(), let time = bytes.takeVarint(),
-            let writer = bytes.takeVarint(), let deadline = bytes.takeVarint(),
+        guard let first = bytes.takeVarint(), let value = bytes.takeVarint(), let version = bytes.takeVarint(),
+            let deadline = bytes.takeVarint(), let kind = Kind(rawValue: first & 3),
             value <= bytes.count, first >> 2 <= UInt64(bytes.count) - value
         else { return nil }
         self.init(
-            version: Version(time: time ^ previous.version.time, writer: writer ^ previous.version.writer),
+            version: Version(rawValue: version ^ previous.version.rawValue),
             deadline: deadline ^ previous.deadline,
-            kind: Kind(rawValue: first & 3)!,
+            kind: kind,
             keyBytes: Int(first >> 2),
             valueBytes: Int(value)
         )

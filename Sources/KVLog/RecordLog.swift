@@ -16,7 +16,7 @@ package final class RecordLog: Sendable {
         /// So many files are kept for tombstones on a full disk.
         package var reservedSegments = 2
         /// Rules left out, to prove that the tests would notice.
-        package var ablations: Set<LogAblation> = []
+        package var ablations: LogAblations = []
 
         package init() {}
     }
@@ -79,7 +79,7 @@ package final class RecordLog: Sendable {
         return Backlog(bytes: signals.bufferedBytes.load(ordering: .relaxed), milliseconds: now - min(now, flushed))
     }
 
-    /// Keeps a small fact beside the records, like the greatest stamp of a shard's tombstones that went. The newest of
+    /// Keeps a small fact beside the records, like the version of a shard's newest removed tombstone. The newest of
     /// a name counts. It is on the disk after the next flush that succeeds.
     package func setNote(_ name: String, to bytes: [UInt8]) { notes.set(name, to: bytes) }
 
@@ -153,9 +153,9 @@ extension RecordLog {
     /// Begins a checkpoint; one at a time. It flushes, so the thread that writes calls it. Sweeps that begin afterwards
     /// append to it what they see.
     ///
-    /// Until it is complete, the tables drop no expired record and no tombstone that was stamped after its beginning,
-    /// or in the minute before: an older record of the same key may come into the log later, from another event loop,
-    /// and would be all that is left.
+    /// Until it is complete, the tables drop no tombstone that was stored after its beginning, or in the minute before:
+    /// an older record of the same key may come into the log later, from another event loop, and would be all that is
+    /// left.
     ///
     /// If records were missing when the directory was read, begin only when the shards were compared with their
     /// replicas, or have none: a complete checkpoint says that nothing is missing.

@@ -2,8 +2,8 @@ import Synchronization
 
 /// Reads a data directory, then begins the log that goes on there.
 ///
-/// Records come in any order, and some more than once: the greatest version of a key counts. Keep tombstones and
-/// expired records until all is read, because they may hide an older value that comes later.
+/// Records come in any order, and some more than once: the greatest version of a key counts. Keep tombstones
+/// until all is read, because they may hide an older value that comes later.
 ///
 /// ```
 /// let recovery = try Recovery(disk: disk, identity: identity)

@@ -21,7 +21,7 @@ struct SegmentReader: ~Copyable {
     /// Of the frame that is being read.
     private var records: [LogRecord] = []
 
-    init(_ file: any DiskFile, _ entry: Manifest.File, ablations: Set<LogAblation> = []) throws(DiskError) {
+    init(_ file: any DiskFile, _ entry: Manifest.File, ablations: LogAblations = []) throws(DiskError) {
         window = try FileWindow(file)
         self.entry = entry
         ignoresFlushedMarks = ablations.contains(.flushedMark)
@@ -73,7 +73,7 @@ struct SegmentReader: ~Copyable {
             if let record = LogRecord(header, key: key, value: value) {
                 records.append(record)
             } else {
-                let note = LogNotes.Note(number: header.version.time, bytes: Array(value))
+                let note = LogNotes.Note(number: header.version.rawValue, bytes: Array(value))
                 outcome.notes.keepNewest(String(decoding: key, as: UTF8.self), note)
             }
         }

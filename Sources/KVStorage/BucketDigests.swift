@@ -4,7 +4,7 @@ import KVCore
 import Synchronization
 
 /// For each bucket of a store (`BucketLayout`) a word, the XOR of a hash of each live record in it: replicas that hold
-/// the same have the same words, and every change costs one or two of them. Stripes and buckets are chosen by different
+/// the same have the same words, and every write changes one of them. Stripes and buckets are chosen by different
 /// hashes, so words belong to no stripe's lock: they are atomic.
 ///
 /// A trivial reference in 8 bytes, for the stripes' cache lines: bits 63…56 logarithm of the buckets | 55…0 address.
@@ -13,7 +13,7 @@ struct BucketDigests {
 
     /// Zeroed words, which cost no memory of the system before they are touched where they are many.
     init(_ layout: BucketLayout) {
-        guard let address = calloc(layout.wordCount, MemoryLayout<UInt64>.stride) else {
+        guard let address = calloc(layout.bucketCount, MemoryLayout<UInt64>.stride) else {
             preconditionFailure("no memory for the digests of a shard")
         }
         bits = layout.bucketCountLog2 << 56 | UInt64(UInt(bitPattern: address))
@@ -31,8 +31,8 @@ struct BucketDigests {
 
     /// The words as they are, each at its own moment.
     func read() -> [UInt64] {
-        [UInt64](unsafeUninitializedCapacity: layout.wordCount) { copy, count in
-            count = layout.wordCount
+        [UInt64](unsafeUninitializedCapacity: layout.bucketCount) { copy, count in
+            count = layout.bucketCount
             for index in 0..<count { copy[index] = words[index].load(ordering: .relaxed) }
         }
     }
@@ -48,47 +48,25 @@ struct BucketDigests {
 
     /// Starts loading the word of a record.
     @inline(__always)
-    func prefetch(_ fingerprint: UInt64, deadline: UInt64) {
-        linux_prefetch(words + bucket(fingerprint, deadline: deadline))
-    }
+    func prefetch(_ fingerprint: UInt64) { linux_prefetch(words + layout.bucket(fingerprint)) }
 
-    /// A record has come to a key that had none. Only live ones count.
+    /// Adds a record, or takes it out. Only live ones count.
     @inline(__always)
-    func insert(_ header: EntryHeader, _ fingerprint: UInt64) {
-        if header.isLive { toggle(bucket(header, fingerprint), Self.element(header.version, fingerprint)) }
+    func toggle(_ header: EntryHeader, _ fingerprint: UInt64) {
+        if header.isLive { change(fingerprint, by: Self.element(header.version, fingerprint)) }
     }
 
     /// A record has taken the place of another one of its key.
     @inline(always)
     func replace(_ old: EntryHeader, with new: EntryHeader, _ fingerprint: UInt64) {
-        guard old.isLive && new.isLive else {
-            // One of them is a tombstone, or both are.
-            insert(old, fingerprint)
-            insert(new, fingerprint)
-            return
-        }
-        let element = Self.element(old.version, fingerprint)
-        let newElement = Self.element(new.version, fingerprint)
-        // Most overwrites stay in their bucket, and then it is one operation.
-        if old.deadline == new.deadline { return toggle(bucket(old, fingerprint), element ^ newElement) }
-        toggle(bucket(old, fingerprint), element)
-        toggle(bucket(new, fingerprint), newElement)
+        let oldElement = old.isLive ? Self.element(old.version, fingerprint) : 0
+        let newElement = new.isLive ? Self.element(new.version, fingerprint) : 0
+        change(fingerprint, by: oldElement ^ newElement)
     }
 
     @inline(__always)
-    func bucket(_ header: EntryHeader, _ fingerprint: UInt64) -> Int {
-        bucket(fingerprint, deadline: header.deadline)
-    }
-
-    @inline(__always)
-    private func bucket(_ fingerprint: UInt64, deadline: UInt64) -> Int {
-        layout.bucket(UInt32(truncatingIfNeeded: fingerprint), deadline: deadline)
-    }
-
-    /// Adds an element, or takes it out.
-    @inline(__always)
-    private func toggle(_ bucket: Int, _ element: UInt64) {
-        words[bucket].bitwiseXor(element, ordering: .relaxed)
+    private func change(_ fingerprint: UInt64, by bits: UInt64) {
+        words[layout.bucket(fingerprint)].bitwiseXor(bits, ordering: .relaxed)
     }
 
     /// A version identifies one value of one key. The key counts too, in case one write gave several keys its version;
@@ -96,7 +74,7 @@ struct BucketDigests {
     @inline(__always)
     private static func element(_ version: Version, _ fingerprint: UInt64) -> UInt64 {
         let key = fingerprint &* 0x9E37_79B9_7F4A_7C15
-        let folded = KeyHash.fold(version.time ^ key, version.writer ^ 0xA076_1D64_78BD_642F)
+        let folded = KeyHash.fold(version.rawValue ^ key, 0xA076_1D64_78BD_642F)
         return KeyHash.fold(folded ^ 0xE703_7ED1_A0B4_28DB, 0x8EBC_6AF0_9C88_C6E3)
     }
 }

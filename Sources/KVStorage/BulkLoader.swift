@@ -94,7 +94,7 @@ package struct BulkLoader: ~Copyable {
                 linux_prefetch(text + Self.aheadBytes + 64)
                 header.stripe.prefetchSlot(header.hash)
                 header.stripe.prefetchSegment(header.hash)
-                header.stripe.prefetchDigest(header.fingerprint, deadline: header.entry.deadline)
+                header.stripe.prefetchDigest(header.fingerprint)
             }
             Self.visitSome(next..<end) { header, _ in header.stripe.prefetchRecord(header.hash) }
             next = Self.visitSome(next..<end) { header, text in

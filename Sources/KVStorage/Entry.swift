@@ -5,50 +5,34 @@ public import KVCore
 @usableFromInline
 struct EntryHeader {
     @usableFromInline var version: Version
-    /// Live and expired records: the deadline, 0 = never. Deleted ones: when this node deleted it. Milliseconds.
+    /// Live records: the deadline, 0 = never. Tombstones: when this node stored it. Milliseconds.
     @usableFromInline var deadline: UInt64
-    /// bits 31…30 kind | 29 pending | 28…0 bytes of the key
+    /// bit 31 kind | 30…0 bytes of the key
     @usableFromInline var kindAndKeyCount: UInt32
     @usableFromInline var valueCount: UInt32
 
     @inlinable
-    init(
-        version: Version,
-        deadline: UInt64,
-        kind: RecordKind,
-        isPending: Bool = false,
-        keyCount: Int,
-        valueCount: Int
-    ) {
+    init(version: Version, deadline: UInt64, kind: RecordKind, keyCount: Int, valueCount: Int) {
         self.version = version
         self.deadline = deadline
-        kindAndKeyCount = UInt32(kind.rawValue) << Self.kindShift | (isPending ? Self.pendingBit : 0) | UInt32(keyCount)
+        kindAndKeyCount = UInt32(kind.rawValue) << Self.kindShift | UInt32(keyCount)
         self.valueCount = UInt32(valueCount)
     }
 
     @inlinable @inline(__always)
-    var kind: RecordKind {
-        unsafe RecordKind(rawValue: UInt8(truncatingIfNeeded: kindAndKeyCount >> Self.kindShift)).unsafelyUnwrapped
-    }
+    var kind: RecordKind { isLive ? .live : .deleted }
 
+    @inlinable @inline(__always)
     var isLive: Bool { kindAndKeyCount >> Self.kindShift == 0 }
 
-    /// Not all replicas may have it yet.
     @inlinable
-    var isPending: Bool {
-        get { kindAndKeyCount & Self.pendingBit != 0 }
-        set { kindAndKeyCount = newValue ? kindAndKeyCount | Self.pendingBit : kindAndKeyCount & ~Self.pendingBit }
-    }
+    var keyCount: Int { Int(kindAndKeyCount & (1 << Self.kindShift - 1)) }
 
-    @inlinable
-    var keyCount: Int { Int(kindAndKeyCount & (Self.pendingBit - 1)) }
-
-    @inlinable static var kindShift: UInt32 { 30 }
-    @inlinable static var pendingBit: UInt32 { 1 << 29 }
-    @inlinable static var bytes: Int { 32 }
+    @inlinable static var kindShift: UInt32 { 31 }
+    @inlinable static var bytes: Int { 24 }
 }
 
-/// A record in memory: 32 bytes of header, the key, the value.
+/// A record in memory: 24 bytes of header, the key, the value.
 @usableFromInline
 struct Entry {
     @usableFromInline let header: UnsafeMutablePointer<EntryHeader>
@@ -103,21 +87,8 @@ struct Entry {
             key: key,
             value: value,
             version: header.version,
-            expiresAt: header.kind == .deleted ? 0 : header.deadline,
-            kind: header.kind,
-            isPending: header.isPending
-        )
-    }
-
-    /// The same record as a tombstone that says it expired.
-    var expiredView: RecordView {
-        RecordView(
-            key: key,
-            value: UnsafeRawBufferPointer(start: nil, count: 0),
-            version: header.pointee.version,
-            expiresAt: header.pointee.deadline,
-            kind: .expired,
-            isPending: header.pointee.isPending
+            expiresAt: header.isLive ? header.deadline : 0,
+            kind: header.kind
         )
     }
 }

@@ -8,12 +8,10 @@ public struct RecordView {
     public let value: UnsafeRawBufferPointer
     /// Of the write that made the record.
     public let version: Version
-    /// The deadline in milliseconds since 1970; 0 = never, and for deleted records.
+    /// The deadline in milliseconds, by the clock of `merge` and `sweep`; 0 = never, and for tombstones.
     public let expiresAt: UInt64
-    /// Live as long as no write or sweep has said otherwise, deadline or not.
+    /// Live as long as no write has said otherwise, deadline or not.
     public let kind: RecordKind
-    /// Not all replicas may have it yet.
-    public let isPending: Bool
 
     @inlinable
     init(
@@ -21,15 +19,13 @@ public struct RecordView {
         value: UnsafeRawBufferPointer,
         version: Version,
         expiresAt: UInt64,
-        kind: RecordKind,
-        isPending: Bool
+        kind: RecordKind
     ) {
         self.key = key
         self.value = value
         self.version = version
         self.expiresAt = expiresAt
         self.kind = kind
-        self.isPending = isPending
     }
 }
 

@@ -4,14 +4,12 @@ import KVCore
 /// What a segment keeps in front of its slots.
 struct SegmentHeader {
     var count = 0
-    /// At most the earliest deadline of a live record: until then, a sweep has nothing to expire here.
+    /// At most the earliest deadline of a live record: until then, a sweep has nothing to report here.
     var earliestDeadline = UInt64.max
     /// At most the earliest birth of a tombstone.
     var earliestBirth = UInt64.max
-    /// Records that not all replicas may have. A new primary looks only into segments that have some.
-    var pendingCount = 0
 
-    static let bytes = 32
+    static let bytes = 24
 
     mutating func note(_ entry: EntryHeader) {
         if entry.kind != .live {
@@ -71,14 +69,12 @@ struct Segment {
         let entryHeader = entry.header.pointee
         slots[index] = Slot(entry, tag: Slot.tag(hash), time: SlotTime(entryHeader))
         header.pointee.count += 1
-        if entryHeader.isPending { header.pointee.pendingCount += 1 }
         header.pointee.note(entryHeader)
     }
 
     /// Empties a slot and moves later ones back, so that no search ends too early. Where each belongs its key tells:
     /// they are all asked for before the first one is needed.
     func remove(at index: Int, keyHash: KeyHash) {
-        if slots[index].entry.header.pointee.isPending { header.pointee.pendingCount -= 1 }
         var hole = index
         var candidate = next(index)
         while !slots[candidate].isEmpty {

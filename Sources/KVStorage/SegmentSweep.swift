@@ -6,16 +6,18 @@ struct SegmentSweep {
     let now: UInt64
     /// Tombstones born before this are dropped.
     let dropBefore: UInt64
-    /// And only those whose version is at most this, in milliseconds.
-    let newestDropped: UInt64
+    /// And only those of this version or a lesser one.
+    let removable: Version
     /// See `ShardStore.sweep`.
     let patienceMilliseconds: UInt64
     /// The part ends once this much was done.
     let budget: Int
+    /// See `ShardStore.sweep`.
+    let expired: (_ key: UnsafeRawBufferPointer) -> Bool
     var position: SweepPosition
     var result = SweepResult()
-    /// The greatest `Version.time` of the tombstones that were dropped.
-    var droppedTime: UInt64 = 0
+    /// The greatest version of the tombstones that were dropped.
+    var horizon = Version.none
 
     /// So many slots are looked at before the records of those that are due.
     private static let blockSlots = 32
@@ -33,7 +35,7 @@ struct SegmentSweep {
         stripe.lock()
         let last = run(stripe, from: position.cursor.position)
         if last == .max { stripe.removeDirectoryIfEmpty() }
-        if droppedTime > store.droppedTime { store.raiseDroppedTime(to: droppedTime) }
+        if horizon > store.horizon { store.raiseHorizon(to: horizon) }
         stripe.unlock()
         position.cursor.advance(past: last)
         if position.cursor.stripe == store.stripeCount {
@@ -146,7 +148,7 @@ struct SegmentSweep {
     private mutating func remove(_ index: Int, _ segment: Segment, _ stripe: Stripe) -> Bool {
         let slot = segment.slots + index
         result.cost += MaintenanceCost.record
-        expire(slot, stripe)
+        report(slot.pointee.entry)
         if drop(slot, at: index, segment, stripe) { return true }
         if stripe.allocator.isCompacting, let cost = stripe.relocate(slot) {
             result.moved += 1
@@ -156,25 +158,14 @@ struct SegmentSweep {
         return false
     }
 
-    /// Turns a live record past its deadline into a tombstone. When even the tombstone finds no memory, the record
-    /// stays for the next pass: readers do not see it anyhow.
-    private mutating func expire(_ slot: UnsafeMutablePointer<Slot>, _ stripe: Stripe) {
-        let header = slot.pointee.entry.header.pointee
-        guard header.kind == .live, TimeToLive.isExpired(deadline: header.deadline, now: now) else { return }
-        let tombstone = EntryHeader(
-            version: header.version,
-            deadline: header.deadline,
-            kind: .expired,
-            isPending: header.isPending,
-            keyCount: header.keyCount,
-            valueCount: 0
-        )
-        let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
-        let fingerprint = RoutingHash.fingerprint(slot.pointee.entry.key)
-        let allocatedBytes = stripe.allocator.allocatedBytes
-        guard stripe.replace(slot, with: tombstone, fingerprint: fingerprint, value: nothing) else { return }
+    /// Reports a value that is past its deadline. It stays until a tombstone replaces it.
+    private mutating func report(_ entry: Entry) {
+        let header = entry.header.pointee
+        guard header.isLive, TimeToLive.isExpired(deadline: header.deadline, now: now), expired(entry.key) else {
+            return
+        }
         result.expired += 1
-        countChange(stripe, before: allocatedBytes)
+        result.cost += MaintenanceCost.change + MaintenanceCost.memory(bytes: entry.bytes)
     }
 
     /// Removes a tombstone whose retention is over; false if there is none.
@@ -186,23 +177,15 @@ struct SegmentSweep {
     ) -> Bool {
         let entry = slot.pointee.entry
         let header = entry.header.pointee
-        // A deleted record that a replica may lack has to stay. An expired one needs nobody: all replicas know its
-        // deadline.
-        guard header.kind == .expired || header.kind == .deleted && !header.isPending, entry.birth < dropBefore
-        else { return false }
-        guard header.version.milliseconds <= newestDropped else { return false }
-        droppedTime = max(droppedTime, header.version.time)
+        guard !header.isLive, entry.birth < dropBefore, header.version <= removable else { return false }
+        horizon = max(horizon, header.version)
         stripe.count(entry.header.pointee, by: -1)
         segment.remove(at: index, keyHash: stripe.keyHash)
         let allocatedBytes = stripe.allocator.allocatedBytes
         stripe.allocator.free(entry.address, bytes: entry.bytes)
         result.dropped += 1
-        countChange(stripe, before: allocatedBytes)
-        return true
-    }
-
-    private mutating func countChange(_ stripe: Stripe, before allocatedBytes: Int) {
         let releasedBytes = allocatedBytes - stripe.allocator.allocatedBytes
         result.cost += MaintenanceCost.change + MaintenanceCost.memory(bytes: releasedBytes)
+        return true
     }
 }

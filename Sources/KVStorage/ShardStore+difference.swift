@@ -15,7 +15,7 @@ package struct BucketSet: Sendable, Hashable {
 
 /// How a replica that finds most of its records on its disk learns what it lacks.
 extension ShardStore {
-    /// The words of all buckets, whatever expires when. Replicas that sweep at different moments differ in them.
+    /// The words of all buckets. They depend only on the keys and versions of the live records.
     package var allDigests: [UInt64] { digests.read() }
 
     /// The buckets in which this store and `rest` together have other records than a replica with these digests. A key
@@ -31,23 +31,9 @@ extension ShardStore {
         return set
     }
 
-    /// Whether a live record is in one of these buckets.
-    package func isLive(_ record: RecordView, in buckets: BucketSet) -> Bool {
-        let hash = UInt32(truncatingIfNeeded: RoutingHash.fingerprint(record.key))
-        return record.kind == .live && buckets.contains(digests.layout.bucket(hash, deadline: record.expiresAt))
-    }
-
-    /// Visits a page of all records, tombstones too. `visit` returns whether it has taken the record: only then its
-    /// bytes count.
-    package func scan(
-        from cursor: ScanCursor,
-        maxBytes: Int,
-        budget: Int,
-        choosing visit: (RecordView) -> Bool
-    ) -> ScanCursor? {
-        fill(ScanPage(maxBytes: maxBytes, budget: budget), from: cursor) { entry in
-            visit(entry.view) ? entry.bytes : 0
-        }
+    /// Whether a key belongs to one of these buckets.
+    package func isInBuckets(_ key: UnsafeRawBufferPointer, _ buckets: BucketSet) -> Bool {
+        buckets.contains(digests.layout.bucket(RoutingHash.fingerprint(key)))
     }
 }
 
@@ -59,8 +45,7 @@ extension Stripe {
         guard let slot = slot(key, hash: hash), let segment = Segment(reference(hash)) else { return nil }
         let entry = slot.pointee.entry
         let header = entry.header.pointee
-        // Inserted twice, it is out of its digest.
-        state.pointee.digests.insert(header, RoutingHash.fingerprint(key))
+        state.pointee.digests.toggle(header, RoutingHash.fingerprint(key))
         count(header, by: -1)
         segment.remove(at: slot - segment.slots, keyHash: keyHash)
         allocator.free(entry.address, bytes: entry.bytes)

@@ -1,56 +1,25 @@
 import Glibc
-import KVCore
 
 extension ShardStore {
-    /// Visits a page of records and returns where the next page begins; nil = the end. A record that exists from the
-    /// first page to the last is visited at least once, whatever is written meanwhile.
+    /// Visits a page of records, tombstones too, and returns where the next page begins; nil = the end. A record that
+    /// exists from the first page to the last is visited at least once, whatever is written meanwhile.
     ///
-    /// A page ends after the record with which its keys and values reach `maxBytes`, or once it did `budget`
-    /// nanoseconds of work by estimate (see `MaintenanceCost`): it may be empty.
-    /// Tombstones are visited only `withTombstones`. A live record whose deadline passed at `now` is not shown as live:
-    /// with tombstones it is shown as an expired one, without them it is skipped. `visit` runs under the lock of a
-    /// stripe: it copies what it needs, and calls nothing of this store.
+    /// A page ends after the record with which its records reach `maxBytes`, or once it did `budget` nanoseconds of
+    /// work by estimate (see `MaintenanceCost`): it may be empty. `visit` runs under the lock of a stripe: it copies what
+    /// it needs, and calls nothing of this store. It returns whether it took the record: only then its bytes count.
     package func scan(
         from cursor: ScanCursor,
         maxBytes: Int,
-        budget: Int = .max,
-        withTombstones: Bool,
-        now: UInt64,
-        _ visit: (RecordView) -> Void
-    ) -> ScanCursor? {
-        fill(ScanPage(maxBytes: maxBytes, budget: budget), from: cursor) { entry in
-            let header = entry.header.pointee
-            let isLive = header.kind == .live
-            let isExpired = isLive && TimeToLive.isExpired(deadline: header.deadline, now: now)
-            guard withTombstones || isLive && !isExpired else { return 0 }
-            let view = isExpired ? entry.expiredView : entry.view
-            visit(view)
-            return view.key.count + view.value.count
-        }
-    }
-
-    /// Visits a page of the pending records, tombstones too. It skips segments that have none, so it is short also in a
-    /// large shard.
-    package func scanPending(
-        from cursor: ScanCursor,
-        maxBytes: Int,
         budget: Int,
-        _ visit: (RecordView) -> Void
+        choosing visit: (RecordView) -> Bool
     ) -> ScanCursor? {
-        fill(ScanPage(maxBytes: maxBytes, budget: budget, onlyPending: true), from: cursor) { entry in
-            guard entry.header.pointee.isPending else { return 0 }
-            visit(entry.view)
-            return entry.bytes
-        }
-    }
-
-    func fill(_ page: consuming ScanPage, from cursor: ScanCursor, _ show: (Entry) -> Int) -> ScanCursor? {
+        var page = ScanPage(maxBytes: maxBytes, budget: budget)
         var cursor = cursor
         while cursor.stripe < stripeCount {
             if page.isFull { return cursor }
             let stripe = stripe(at: Int(cursor.stripe))
             stripe.lock()
-            let last = page.step(stripe, from: cursor.position, show)
+            let last = page.step(stripe, from: cursor.position) { visit($0.view) ? $0.bytes : 0 }
             stripe.unlock()
             cursor.advance(past: last)
         }
@@ -67,7 +36,6 @@ struct ScanPage: ~Copyable {
 
     private let maxBytes: Int
     private let budget: Int
-    private let onlyPending: Bool
     private var bytes = 0
     private var cost = 0
     /// The bytes at which the step under way ends.
@@ -80,8 +48,7 @@ struct ScanPage: ~Copyable {
     /// A step lets the stripe's lock go after so many bytes, so that writers wait for a page's copying only in parts.
     private static let stepBytes = 128 << 10
 
-    init(maxBytes: Int, budget: Int, onlyPending: Bool = false) {
-        self.onlyPending = onlyPending
+    init(maxBytes: Int, budget: Int) {
         self.maxBytes = maxBytes
         self.budget = budget
         candidates = .allocate(capacity: candidateCapacity)
@@ -99,9 +66,7 @@ struct ScanPage: ~Copyable {
     mutating func step(_ stripe: Stripe, from position: UInt64, _ show: (Entry) -> Int) -> UInt64 {
         let reference = stripe.reference(position)
         cost += MaintenanceCost.segment
-        guard let segment = Segment(reference), !onlyPending || segment.header.pointee.pendingCount > 0 else {
-            return reference.lastHash(position)
-        }
+        guard let segment = Segment(reference) else { return reference.lastHash(position) }
         let keyHash = stripe.keyHash
         stepEnd = min(maxBytes, bytes + Self.stepBytes)
         let start = reference.home(position)

@@ -1,11 +1,11 @@
-import KVCore
+package import KVCore
 import Synchronization
 
 /// What one call of `ShardStore.sweep` did.
 package struct SweepResult: Hashable, Sendable {
     /// The work done, in nanoseconds or nearly so; see `MaintenanceCost`.
     package var cost = 0
-    /// Live records that became tombstones.
+    /// Values past their deadline whose keys the caller took.
     package var expired = 0
     /// Tombstones that were dropped.
     package var dropped = 0
@@ -27,43 +27,43 @@ struct SweepPosition {
 }
 
 extension ShardStore {
-    /// Goes on with the endless pass that turns expired records into tombstones, frees their values, and drops
-    /// tombstones that are older than the retention, unless a replica may lack them. It also moves records out of slabs
-    /// that compaction empties. Segments in which nothing is due are skipped.
+    /// Goes on with the endless pass that reports values past their deadline, and drops tombstones that are older than
+    /// the retention. It changes no value. It also moves records out of slabs that compaction empties. Segments in which
+    /// nothing is due are skipped.
     ///
     /// A call ends at the end of a pass, or once it did `budget` nanoseconds of work by estimate, and holds a stripe's
     /// lock for no more than that: the next call goes on in the middle of a segment. Times are in milliseconds.
     ///
-    /// - Parameter patienceMilliseconds: how long what is due in a segment of 512 records or more may wait for more to
-    ///   join it; in a smaller one so much less; tombstones that are due wait four times as long. Looking through a
-    ///   segment costs the same for one record that is due as for some.
+    /// - Parameters:
+    ///   - removable: tombstones of a greater version stay.
+    ///   - patienceMilliseconds: how long what is due in a segment of 512 records or more may wait for more to join it;
+    ///     in a smaller one so much less; tombstones that are due wait four times as long. Looking through a segment
+    ///     costs the same for one record that is due as for some.
+    ///   - expired: gets the key of each value past its deadline, once or more in each pass, until a write replaces the
+    ///     value. It runs under the stripe's lock, so it calls nothing of this store. It returns whether it took the key.
     package func sweep(
         now: UInt64,
         tombstoneRetentionMilliseconds: UInt64,
+        removable: Version,
         patienceMilliseconds: UInt64 = 0,
-        budget: Int
+        budget: Int,
+        expired: (_ key: UnsafeRawBufferPointer) -> Bool
     ) -> SweepResult {
-        sweepPosition.withLock { position in
-            let dropBefore = now - min(now, tombstoneRetentionMilliseconds)
-            var sweep = SegmentSweep(
-                now: now,
-                dropBefore: dropBefore,
-                newestDropped: newestDropped(now: now),
-                patienceMilliseconds: patienceMilliseconds,
-                budget: budget,
-                position: position
-            )
-            while !sweep.isOver && !sweep.result.finishedPass { sweep.step(self) }
-            position = sweep.position
-            return sweep.result
+        withoutActuallyEscaping(expired) { expired in
+            sweepPosition.withLock { position in
+                var sweep = SegmentSweep(
+                    now: now,
+                    dropBefore: removable.isNone ? 0 : now - min(now, tombstoneRetentionMilliseconds),
+                    removable: removable,
+                    patienceMilliseconds: patienceMilliseconds,
+                    budget: budget,
+                    expired: expired,
+                    position: position
+                )
+                while !sweep.isOver && !sweep.result.finishedPass { sweep.step(self) }
+                position = sweep.position
+                return sweep.result
+            }
         }
-    }
-
-    /// A tombstone from the future stays until its time has come: `droppedTime` binds all keys of the shard, and would
-    /// cost each new key a second round trip. But that is better than a memory that stays full.
-    private func newestDropped(now: UInt64) -> UInt64 {
-        let limit = pool.limitBytes
-        if limit > 0, pool.allocatedBytes > limit - limit / 16 { return .max }
-        return max(now, Version(time: droppedTime, writer: 0).milliseconds + 1)
     }
 }

@@ -1,4 +1,5 @@
 import Glibc
+public import KVCore
 public import Synchronization
 
 /// The records of one shard, in stripes that are locked one by one.
@@ -7,12 +8,12 @@ public final class ShardStore: Sendable {
     @usableFromInline package let stripeCount: Int
     @usableFromInline nonisolated(unsafe) let stripes: UnsafeMutableRawPointer
     let digests: BucketDigests
-    @usableFromInline let droppedTimeWord = Atomic<UInt64>(0)
+    @usableFromInline let horizonWord = Atomic<UInt64>(0)
     let sweepPosition = Mutex(SweepPosition())
     let releasePosition = Mutex(ScanCursor.start)
 
-    /// An empty store of `stripeCount` stripes (a power of two), whose digests have two halves of `bucketCount` words
-    /// (see `BucketLayout`). It takes 64 bytes a stripe and 16 bytes a bucket until something is stored.
+    /// An empty store of `stripeCount` stripes (a power of two), whose digests have `bucketCount` words
+    /// (see `BucketLayout`). It takes 64 bytes a stripe and 8 bytes a bucket until something is stored.
     package init(pool: MemoryPool, stripeCount: Int, bucketCount: Int) {
         precondition(stripeCount > 0 && stripeCount & (stripeCount - 1) == 0, "stripes are chosen by bits of the hash")
         precondition(MemoryLayout<StripeState>.size <= StripeState.onlyReferenceOffset, "a stripe is one cache line")
@@ -50,19 +51,12 @@ public final class ShardStore: Sendable {
         Stripe(state: (stripes + index * StripeState.bytes).assumingMemoryBound(to: StripeState.self))
     }
 
-    /// The greatest `Version.time` of the tombstones that were dropped: a key without a record may have been written or
-    /// deleted with it (R11). What a stripe's sweep dropped counts before its lock is let go.
+    /// The greatest version of the tombstones that were removed: a key without a record may have been deleted with it.
+    /// A sweep raises it before it unlocks the stripe.
     @inlinable
-    public var droppedTime: UInt64 { droppedTimeWord.load(ordering: .relaxed) }
+    public var horizon: Version { Version(rawValue: horizonWord.load(ordering: .relaxed)) }
 
-    package func raiseDroppedTime(to time: UInt64) { droppedTimeWord.max(time, ordering: .relaxed) }
-
-    /// The greatest `Version.time` of all that was ever stored or dropped. Waits for operations that are under way.
-    package var newestTime: UInt64 {
-        var newest = droppedTime
-        forEachStripe { newest = max(newest, $0.state.pointee.newestTime) }
-        return newest
-    }
+    package func raiseHorizon(to version: Version) { horizonWord.max(version.rawValue, ordering: .relaxed) }
 
     /// The store's counters. Each stripe is read at its own moment.
     package var statistics: ShardStatistics {
@@ -92,7 +86,7 @@ public final class ShardStore: Sendable {
 
 /// What a store holds.
 package struct ShardStatistics: Hashable, Sendable {
-    /// Live records, those included whose deadline passed and that no sweep has met yet.
+    /// Live records, also those whose deadline has passed.
     package var liveCount = 0
     package var tombstoneCount = 0
     /// Key and value bytes of the live records.

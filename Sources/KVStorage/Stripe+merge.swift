@@ -3,14 +3,11 @@ package import KVCore
 
 extension Stripe {
     /// Puts a record in place unless a greater one is there. The greatest version wins, and at one version deleted is
-    /// above live, expired above both: merging is idempotent, and the order of merges does not matter.
+    /// above live: merging is idempotent, and the order of merges does not matter.
     ///
-    /// - A live record whose deadline has passed at `now` is stored as an expired tombstone: its version counts, its
-    ///   value does not.
-    /// - Tombstones ignore `value`; a deleted one ignores `expiresAt`, and its retention starts at `now`.
-    /// - Times are in milliseconds since 1970.
-    /// - `isPending`: not all replicas may have the record yet. It stays so until `commit`, or until the same record
-    ///   comes as one that is not.
+    /// - A value is stored whatever its deadline.
+    /// - A tombstone ignores `value` and `expiresAt`, and its retention starts at `now`.
+    /// - Times are in milliseconds, by the clock that `ShardStore.sweep` is given.
     /// - `ignoresLimit`: memory beyond the pool's limit is taken, if need be.
     /// - `fingerprint` is the key's `RoutingHash.fingerprint`, `hash` its `MemoryPool.hash`.
     package func merge(
@@ -21,19 +18,14 @@ extension Stripe {
         version: Version,
         expiresAt: UInt64,
         kind: RecordKind,
-        isPending: Bool = false,
         ignoresLimit: Bool = false,
         now: UInt64
     ) -> MergeOutcome {
-        let isExpired = kind == .live && TimeToLive.isExpired(deadline: expiresAt, now: now)
-        let kind = isExpired ? .expired : kind
         let value = kind == .live ? value : UnsafeRawBufferPointer(start: nil, count: 0)
-        let startsRetentionNow = kind == .deleted || kind == .expired && expiresAt == 0
         let header = EntryHeader(
             version: version,
-            deadline: startsRetentionNow ? now : expiresAt,
+            deadline: kind == .live ? expiresAt : now,
             kind: kind,
-            isPending: isPending,
             keyCount: key.count,
             valueCount: value.count
         )
@@ -49,35 +41,14 @@ extension Stripe {
         }
         let current = slot.pointee.entry.header.pointee
         if version < current.version { return .superseded(current.version) }
-        if version == current.version, kind.rawValue <= current.kind.rawValue {
-            if !isPending { commit(slot, hash: hash) }
-            return .unchanged
-        }
+        if version == current.version, kind.rawValue <= current.kind.rawValue { return .unchanged }
         guard replace(slot, with: header, fingerprint: fingerprint, value: value, ignoresLimit: ignoresLimit) else {
             return .outOfMemory
         }
-        if isPending != current.isPending { countPending(near: hash, by: isPending ? 1 : -1) }
         if kind != .live || expiresAt != 0, let segment = Segment(reference(hash)) {
             segment.header.pointee.note(header)
         }
         return .stored
-    }
-
-    /// All replicas have the record of this version, or something newer.
-    package func commit(key: UnsafeRawBufferPointer, hash: UInt64, version: Version) {
-        guard let slot = slot(key, hash: hash), slot.pointee.entry.header.pointee.version == version else { return }
-        commit(slot, hash: hash)
-    }
-
-    private func commit(_ slot: UnsafeMutablePointer<Slot>, hash: UInt64) {
-        guard slot.pointee.entry.header.pointee.isPending else { return }
-        slot.pointee.entry.header.pointee.isPending = false
-        countPending(near: hash, by: -1)
-    }
-
-    @inline(never)
-    private func countPending(near hash: UInt64, by amount: Int) {
-        Segment(reference(hash))?.header.pointee.pendingCount += amount
     }
 
     private func insert(
@@ -93,8 +64,7 @@ extension Stripe {
         else { return .outOfMemory }
         segment.insert(entry, hash: hash)
         count(header, by: 1)
-        note(header)
-        state.pointee.digests.insert(header, fingerprint)
+        state.pointee.digests.toggle(header, fingerprint)
         return .stored
     }
 
@@ -102,12 +72,12 @@ extension Stripe {
     /// and smaller values somewhat above it, since they take no more than what they free. False when there is no
     /// memory.
     @inline(always)
-    func replace(
+    private func replace(
         _ slot: UnsafeMutablePointer<Slot>,
         with header: EntryHeader,
         fingerprint: UInt64,
         value: UnsafeRawBufferPointer,
-        ignoresLimit: Bool = false
+        ignoresLimit: Bool
     ) -> Bool {
         let old = slot.pointee.entry
         let oldHeader = old.header.pointee
@@ -129,13 +99,8 @@ extension Stripe {
             count(oldHeader, by: -1)
             count(header, by: 1)
         }
-        note(header)
         state.pointee.digests.replace(oldHeader, with: header, fingerprint)
         return true
-    }
-
-    private func note(_ header: EntryHeader) {
-        if header.version.time > state.pointee.newestTime { state.pointee.newestTime = header.version.time }
     }
 
     /// Adds a record to the counters, or takes it out.

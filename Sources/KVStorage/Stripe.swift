@@ -15,8 +15,6 @@ struct StripeState: ~Copyable {
     var tombstoneCount: Int32 = 0
     /// Key and value bytes of the live records.
     @usableFromInline var liveBytes = 0
-    /// The greatest `Version.time` that was ever stored.
-    var newestTime: UInt64 = 0
 
     /// One cache line. Its last word is the directory of depth 0: a small table needs no memory but that and one
     /// segment.
@@ -98,13 +96,10 @@ public struct Stripe {
         linux_prefetch(segment.slots + segment.reference.home(hash) + 8)
     }
 
-    /// Starts loading the digest that a write changes, unless it changes a record's deadline: then there are two.
-    public func prefetchDigest(_ fingerprint: UInt64, deadline: UInt64) {
-        state.pointee.digests.prefetch(fingerprint, deadline: deadline)
-    }
+    /// Starts loading the digest that a write changes.
+    public func prefetchDigest(_ fingerprint: UInt64) { state.pointee.digests.prefetch(fingerprint) }
 
-    /// The record of `key`, a tombstone too, or nil. Deadlines are not looked at: an expired record may still be live
-    /// here.
+    /// The record of `key`, a tombstone too, or nil. Deadlines are not looked at: a value may be past its own.
     @inlinable @inline(__always)
     public func find(_ key: UnsafeRawBufferPointer, hash: UInt64) -> RecordView? {
         slot(key, hash: hash)?.pointee.entry.view
