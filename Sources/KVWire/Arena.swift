@@ -1,87 +1,83 @@
-internal import CKeyValueProto
 internal import CProtobufC
 
-/// Memory that protobuf-c unpacks into: a pointer that only moves forward, and starts over with each batch.
+/// Memory that protobuf-c unpacks into: a pointer that only moves forward.
 ///
-/// An unpack that does not fit returns nil and leaves `isOverflown` set: that bounds what hostile input can allocate.
-/// Owned by one thread.
-package final class Arena {
-    /// Lives at a fixed address, where the C allocator finds it.
-    private struct State {
-        var base: UnsafeMutableRawPointer
-        var used: Int
-        var capacity: Int
-        var isOverflown: Bool
+/// An unpack that does not fit returns nil and leaves `isOverflown` set, which bounds what hostile input can allocate.
+struct Arena {
+    /// The block in use.
+    private var next: UnsafeMutableRawPointer
+    private var end: UnsafeMutableRawPointer
+    /// How many bytes it may still take from the heap when the block is full.
+    private var spareBytes: Int
+    /// The last block from the heap. The first word of each points at the one before.
+    private var heapBlock: UnsafeMutableRawPointer?
+    private var heapBlockBytes = 4096
+    private(set) var isOverflown = false
+
+    private static var alignment: Int { 8 }
+
+    /// The caller owns `block`, and calls `freeHeapBlocks` in the end unless `spareBytes` is 0.
+    init(block: UnsafeMutableRawBufferPointer, spareBytes: Int = 0) {
+        next = block.baseAddress!
+        end = next + block.count
+        self.spareBytes = spareBytes
     }
 
-    private let state: UnsafeMutablePointer<State>
-    private let cAllocator: UnsafeMutablePointer<ProtobufCAllocator>
-    private let initialCapacity: Int
-
-    package init(capacity: Int) {
-        initialCapacity = capacity
-        state = .allocate(capacity: 1)
-        state.initialize(
-            to: State(
-                base: .allocate(byteCount: capacity, alignment: 16),
-                used: 0,
-                capacity: capacity,
-                isOverflown: false
-            )
-        )
-        cAllocator = .allocate(capacity: 1)
-        cAllocator.initialize(
-            to: ProtobufCAllocator(
-                alloc: { data, size in
-                    let state = data!.assumingMemoryBound(to: State.self)
-                    let used = state.pointee.used
-                    let next = used + (size + 15) & ~15
-                    if next > state.pointee.capacity {
-                        state.pointee.isOverflown = true
-                        return nil
-                    }
-                    state.pointee.used = next
-                    return state.pointee.base + used
-                },
-                free: { _, _ in },
-                allocator_data: UnsafeMutableRawPointer(state)
-            )
+    /// What protobuf-c allocates through. It holds as long as the arena stays at this address.
+    static func allocator(of arena: UnsafeMutablePointer<Arena>) -> ProtobufCAllocator {
+        ProtobufCAllocator(
+            alloc: { $0.unsafelyUnwrapped.assumingMemoryBound(to: Arena.self).pointee.allocate($1) },
+            free: { _, _ in },
+            allocator_data: arena
         )
     }
 
-    deinit {
-        state.pointee.base.deallocate()
-        state.deallocate()
-        cAllocator.deallocate()
-    }
-
-    /// An allocation failed since the last `reset`.
-    package var isOverflown: Bool { state.pointee.isOverflown }
-    package var isEmpty: Bool { state.pointee.used == 0 }
-
-    /// Frees everything, and makes room for at least `capacity` bytes; memory beyond the initial capacity is kept
-    /// only as long as it is asked for.
-    package func reset(capacity: Int = 0) {
-        let wanted = max(capacity, initialCapacity)
-        if wanted > state.pointee.capacity || state.pointee.capacity > max(wanted, 4 * initialCapacity) {
-            resize(to: wanted)
+    /// Lends an allocator for one payload. A small message is unpacked on the stack.
+    @inline(__always)
+    static func withAllocator<Result>(
+        payloadBytes: Int,
+        _ body: (UnsafeMutablePointer<ProtobufCAllocator>) -> Result
+    ) -> Result {
+        withUnsafeTemporaryAllocation(byteCount: 1024, alignment: alignment) { block in
+            // Nested empty messages cost the most: about 64 bytes of structs for each byte of input.
+            var arena = Arena(block: block, spareBytes: 16384 + min(256 * payloadBytes, payloadBytes + (128 << 20)))
+            defer { arena.freeHeapBlocks() }
+            return withUnsafeMutablePointer(to: &arena) { arena in
+                var allocator = allocator(of: arena)
+                return body(&allocator)
+            }
         }
-        state.pointee.used = 0
-        state.pointee.isOverflown = false
+    }
+
+    @inline(__always)
+    private mutating func allocate(_ byteCount: Int) -> UnsafeMutableRawPointer? {
+        let rounded = (byteCount &+ Self.alignment &- 1) & -Self.alignment
+        guard rounded <= end - next || grow(by: rounded) else { return nil }
+        defer { next += rounded }
+        return next
     }
 
     @inline(never)
-    private func resize(to capacity: Int) {
-        state.pointee.base.deallocate()
-        state.pointee.base = .allocate(byteCount: capacity, alignment: 16)
-        state.pointee.capacity = capacity
+    private mutating func grow(by byteCount: Int) -> Bool {
+        let size = max(byteCount, heapBlockBytes)
+        guard size <= spareBytes else {
+            isOverflown = true
+            return false
+        }
+        spareBytes -= size
+        heapBlockBytes = min(2 * heapBlockBytes, 64 << 10)
+        let block = UnsafeMutableRawPointer.allocate(byteCount: Self.alignment + size, alignment: Self.alignment)
+        block.storeBytes(of: heapBlock, as: UnsafeMutableRawPointer?.self)
+        heapBlock = block
+        next = block + Self.alignment
+        end = next + size
+        return true
     }
 
-    var allocator: UnsafeMutableRawPointer { UnsafeMutableRawPointer(cAllocator) }
-
-    /// Uninitialised room for `count` values.
-    func allocate<T>(_ type: T.Type, count: Int) -> UnsafeMutablePointer<T>? {
-        cAllocator.pointee.alloc(cAllocator.pointee.allocator_data, count * MemoryLayout<T>.stride)?
-            .bindMemory(to: type, capacity: count)
+    private mutating func freeHeapBlocks() {
+        while let block = heapBlock {
+            heapBlock = block.load(as: UnsafeMutableRawPointer?.self)
+            block.deallocate()
+        }
     }
 }

@@ -75,6 +75,14 @@ package enum FrameFlags {
 
 /// The first bytes of a client, before any frame: seven letters and the protocol version.
 package enum Preface {
-    package static let version: UInt8 = 1
+    package static let version: UInt8 = 2
     package static let bytes: [UInt8] = Array("ShardKV".utf8) + [version]
+
+    /// What a server says to a client that began with other bytes.
+    static func complaint(about arrived: UnsafeRawBufferPointer) -> String {
+        guard arrived.count >= bytes.count, arrived.starts(with: bytes.dropLast()) else {
+            return "expected the ShardKV preface, version \(version)"
+        }
+        return "the client speaks protocol version \(arrived[bytes.count - 1]), and this server only version \(version)"
+    }
 }

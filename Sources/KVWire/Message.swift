@@ -1,5 +1,4 @@
-internal import CKeyValueProto
-internal import CProtobufC
+public import CProtobufC
 
 /// A message of kv.proto as a Swift value.
 package protocol Message: Sendable {
@@ -45,62 +44,65 @@ typealias UnpackFunction<CMessage> = (
     UnsafeMutablePointer<ProtobufCAllocator>?, Int, UnsafePointer<UInt8>?
 ) -> UnsafeMutablePointer<CMessage>?
 
-/// A message off the hot path, converted through a C struct on the heap.
-protocol ConvertedMessage: Message {
+/// A message that protobuf-c unpacks. On the hot path it packs itself from a C struct on the stack.
+protocol UnpackedMessage: Message {
     associatedtype CMessage
     static var unpackC: UnpackFunction<CMessage> { get }
     init(_ message: CMessage)
+}
+
+extension UnpackedMessage {
+    package init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError) { self = try Self.unpack(bytes) }
+
+    static func unpack(_ bytes: UnsafeRawBufferPointer) throws(RPCError) -> Self {
+        let message = Arena.withAllocator(payloadBytes: bytes.count) { allocator in
+            unpackC(allocator, bytes.count, bytes.start).map { Self($0.pointee) }
+        }
+        guard let message else { throw RPCError(.invalidArgument, "the payload is not a \(Self.self)") }
+        return message
+    }
+}
+
+/// A message off the hot path, which is packed from C structs on the heap.
+protocol ConvertedMessage: UnpackedMessage {
     func message(in builder: MessageBuilder) -> UnsafeMutablePointer<CMessage>
 }
 
 extension ConvertedMessage {
-    package var maxEncodedBytes: Int {
-        let builder = MessageBuilder()
-        return message(in: builder).withMemoryRebound(to: ProtobufCMessage.self, capacity: 1) {
-            max(1, protobuf_c_message_get_packed_size($0))
-        }
-    }
+    package var maxEncodedBytes: Int { withMessage { max(1, protobuf_c_message_get_packed_size($0)) } }
 
     package func encode(to bytes: UnsafeMutableRawPointer) -> Int {
-        let builder = MessageBuilder()
-        return message(in: builder).withMemoryRebound(to: ProtobufCMessage.self, capacity: 1) {
-            protobuf_c_message_pack($0, bytes.assumingMemoryBound(to: UInt8.self))
-        }
+        withMessage { protobuf_c_message_pack($0, bytes.assumingMemoryBound(to: UInt8.self)) }
     }
 
-    /// Without making the C struct twice.
+    /// Builds the C structs once, where `maxEncodedBytes` and `encode` would each build them.
     package func append(to output: OutputBuffer) {
-        let builder = MessageBuilder()
-        message(in: builder).withMemoryRebound(to: ProtobufCMessage.self, capacity: 1) {
+        withMessage {
             let bytes = output.reserve(protobuf_c_message_get_packed_size($0))
             output.commit(protobuf_c_message_pack($0, bytes.assumingMemoryBound(to: UInt8.self)))
         }
     }
 
-    package init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError) {
-        // 64 bytes of structs for each byte of hostile input are the most that nested empty messages can cost.
-        let arena = Arena(capacity: min(4096 + 64 * bytes.count, bytes.count + (64 << 20)))
-        guard
-            let message = Self.unpackC(
-                arena.allocator.assumingMemoryBound(to: ProtobufCAllocator.self),
-                bytes.count,
-                bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
-            )
-        else { throw RPCError(.invalidArgument, "the payload is not a \(Self.self)") }
-        self = withExtendedLifetime(arena) { Self(message.pointee) }
+    private func withMessage<Result>(_ body: (UnsafeMutablePointer<ProtobufCMessage>) -> Result) -> Result {
+        let builder = MessageBuilder()
+        defer { withExtendedLifetime(builder) {} }
+        return message(in: builder).withMemoryRebound(to: ProtobufCMessage.self, capacity: 1, body)
     }
 }
 
 extension ProtobufCBinaryData {
-    /// A view of the bytes that `pointer` shows; the message only reads them.
-    @inline(__always)
-    init(viewing bytes: UnsafeRawBufferPointer) {
-        self.init(
-            len: bytes.count,
-            data: UnsafeMutablePointer(mutating: bytes.baseAddress?.assumingMemoryBound(to: UInt8.self))
-        )
+    /// A field that points at these bytes. The message only reads them.
+    @inlinable @inline(__always)
+    public init(viewing bytes: UnsafeRawBufferPointer) {
+        self.init(len: bytes.count, data: UnsafeMutablePointer(mutating: bytes.start))
     }
 
-    @inline(__always)
-    var view: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: data, count: len) }
+    /// The field's bytes, where they are.
+    @inlinable @inline(__always)
+    public var view: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: data, count: len) }
+}
+
+extension UnsafeRawBufferPointer {
+    @inlinable @inline(__always)
+    var start: UnsafePointer<UInt8>? { baseAddress?.assumingMemoryBound(to: UInt8.self) }
 }

@@ -2,11 +2,13 @@ internal import CKeyValueProto
 internal import CProtobufC
 
 /// The memory behind one outgoing C message: what its pointers point at lives as long as this. For the messages off
-/// the hot path; `ResponseWriter` and the request encoders need none.
+/// the hot path.
 final class MessageBuilder {
     /// Small parts share a block of this size.
     private static let blockBytes = 1000
     private var blocks: [UnsafeMutableRawPointer] = []
+    /// The large arrays that the message points at.
+    private var viewed: [[UInt8]] = []
     /// The unused end of the last shared block.
     @exclusivity(unchecked) private var room = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
@@ -27,7 +29,12 @@ final class MessageBuilder {
         return copy
     }
 
+    /// Large bytes are not copied: an array's storage stays where it is for as long as `viewed` holds it.
     func bytes(_ bytes: [UInt8]) -> ProtobufCBinaryData {
+        if bytes.count >= Self.blockBytes / 4 {
+            viewed.append(bytes)
+            return bytes.withUnsafeBytes { ProtobufCBinaryData(viewing: $0) }
+        }
         let copy = allocate(UInt8.self, count: bytes.count)
         copy.update(from: bytes, count: bytes.count)
         return ProtobufCBinaryData(len: bytes.count, data: copy)

@@ -1,4 +1,5 @@
 internal import CKeyValueProto
+internal import CProtobufC
 
 /// A method's number in a frame: its service in the high byte, its place in the service in the low one.
 public struct Method: Sendable, Hashable, RawRepresentable {
@@ -15,13 +16,24 @@ public struct Method: Sendable, Hashable, RawRepresentable {
     @inlinable public static var set: Method { Method(rawValue: 0x0001) }
     /// `kv.Kv.Delete`.
     @inlinable public static var delete: Method { Method(rawValue: 0x0002) }
+    /// `kv.Kv.ReplicateSet`.
+    @inlinable public static var replicateSet: Method { Method(rawValue: 0x0009) }
+    /// `kv.Peer.Store`.
+    @inlinable public static var store: Method { Method(rawValue: 0x0102) }
+    /// `kv.Peer.PassOn`.
+    @inlinable public static var passOn: Method { Method(rawValue: 0x0104) }
+
+    /// Compares the numbers.
+    @inlinable
+    public static func == (left: Method, right: Method) -> Bool { left.rawValue == right.rawValue }
+
     /// Its requests are answered in batches as they come. The others may take long: their answers take turns, a step at
     /// a time.
     @inlinable package var isShort: Bool { rawValue <= Method.delete.rawValue || !mayTakeLong }
 
     @usableFromInline var mayTakeLong: Bool {
         switch self {
-        case .getShardContents, .getStatus, .getShardMap, .recover, .gather, .copy: true
+        case .getShardContents, .getStatus, .getShardMap, .recover, .gather: true
         default: false
         }
     }
@@ -32,12 +44,10 @@ public struct Method: Sendable, Hashable, RawRepresentable {
     package static let getView = Method(rawValue: 0x0006)
     package static let recover = Method(rawValue: 0x0007)
     package static let authenticate = Method(rawValue: 0x0008)
+    package static let raiseVersions = Method(rawValue: 0x000A)
     package static let introduce = Method(rawValue: 0x0100)
     package static let heartbeat = Method(rawValue: 0x0101)
-    package static let store = Method(rawValue: 0x0102)
-    package static let resolve = Method(rawValue: 0x0103)
-    package static let gather = Method(rawValue: 0x0104)
-    package static let copy = Method(rawValue: 0x0105)
+    package static let gather = Method(rawValue: 0x0103)
 
     /// Only who has proved to be another server may call it, or an operator who can read the registry as servers do.
     /// `recover` is for those too whose token lets them administer.

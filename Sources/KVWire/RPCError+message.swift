@@ -13,15 +13,17 @@ extension RPCError {
             reason: Reason(rawValue: UInt8(header.code >> 8)) ?? .none,
             retryAfterMilliseconds: UInt16(header.auxiliary >> 16),
             serverTimeMilliseconds: details?.serverTimeMilliseconds ?? 0,
-            view: details?.view
+            view: details?.view,
+            callFloorMilliseconds: details?.callFloorMilliseconds ?? 0
         )
     }
 
-    var maxEncodedBytes: Int { details.maxEncodedBytes }
-    func encode(to bytes: UnsafeMutableRawPointer) -> Int { details.encode(to: bytes) }
+    package var maxEncodedBytes: Int { details.maxEncodedBytes }
+    package func encode(to bytes: UnsafeMutableRawPointer) -> Int { details.encode(to: bytes) }
+    package func append(to output: OutputBuffer) { details.append(to: output) }
 
     private var details: ErrorDetails {
-        ErrorDetails(message: message, serverTimeMilliseconds: serverTimeMilliseconds, view: view)
+        ErrorDetails(self)
     }
 }
 
@@ -30,19 +32,22 @@ private struct ErrorDetails: ConvertedMessage {
     var message: String
     var serverTimeMilliseconds: UInt64
     var view: View?
+    var callFloorMilliseconds: UInt64
 
     static var unpackC: UnpackFunction<Kv__Error> { kv__error__unpack }
 
-    init(message: String, serverTimeMilliseconds: UInt64, view: View?) {
-        self.message = message
-        self.serverTimeMilliseconds = serverTimeMilliseconds
-        self.view = view
+    init(_ error: RPCError) {
+        message = error.message
+        serverTimeMilliseconds = error.serverTimeMilliseconds
+        view = error.view
+        callFloorMilliseconds = error.callFloorMilliseconds
     }
 
     init(_ message: Kv__Error) {
         self.message = String(cString: message.message)
         serverTimeMilliseconds = message.server_time_ms
         view = message.view.map { View($0.pointee) }
+        callFloorMilliseconds = message.call_floor_ms
     }
 
     func message(in builder: MessageBuilder) -> UnsafeMutablePointer<Kv__Error> {
@@ -50,6 +55,7 @@ private struct ErrorDetails: ConvertedMessage {
         error.pointee.message = builder.text(message)
         error.pointee.server_time_ms = serverTimeMilliseconds
         if let view { error.pointee.view = view.message(in: builder) }
+        error.pointee.call_floor_ms = callFloorMilliseconds
         return error
     }
 }

@@ -9,6 +9,8 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
     package var serverTimeMilliseconds: UInt64
     /// The shard's owners as the server knows them.
     package var view: View?
+    /// With `tooOld`: the shard takes only calls that began after this time, in milliseconds since 1970.
+    package var callFloorMilliseconds: UInt64
 
     package init(
         _ code: StatusCode,
@@ -16,7 +18,8 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
         reason: Reason = .none,
         retryAfterMilliseconds: UInt16 = 0,
         serverTimeMilliseconds: UInt64 = 0,
-        view: View? = nil
+        view: View? = nil,
+        callFloorMilliseconds: UInt64 = 0
     ) {
         self.code = code
         self.reason = reason
@@ -24,6 +27,7 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
         self.retryAfterMilliseconds = retryAfterMilliseconds
         self.serverTimeMilliseconds = serverTimeMilliseconds
         self.view = view
+        self.callFloorMilliseconds = callFloorMilliseconds
     }
 
     package var description: String { "\(code.name): \(message)" }

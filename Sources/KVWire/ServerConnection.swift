@@ -103,7 +103,7 @@ package struct ServerConnection: ~Copyable {
                 let compared = min(arrived.count, Preface.bytes.count)
                 guard arrived.prefix(compared).elementsEqual(Preface.bytes.prefix(compared)) else {
                     consumed = input.count
-                    refuse("expected the ShardKV preface, version \(Preface.version)", now: now, output: output)
+                    refuse(Preface.complaint(about: arrived), now: now, output: output)
                     return progress(closes: true)
                 }
                 if compared < Preface.bytes.count { return progress(needed: Preface.bytes.count) }
@@ -307,7 +307,7 @@ package struct ServerConnection: ~Copyable {
                 ? RPCError(.resourceExhausted, "request too large: \(size) (limit \(limitBytes))", reason: .tooLarge)
                 : RPCError(.unauthenticated, "\(name) of \(size) needs a token, and the client has sent no valid one")
             error.serverTimeMilliseconds = now
-            ResponseWriter().error(header.requestID, error, to: output)
+            ResponseFrames().error(header.requestID, error, to: output)
         case .ping where header.flags & FrameFlags.acknowledgement == 0:
             let bytes = output.reserve(FrameHeader.byteCount)
             FrameHeader(type: .ping, flags: FrameFlags.acknowledgement, requestID: header.requestID).write(to: bytes)

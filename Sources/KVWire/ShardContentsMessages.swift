@@ -2,7 +2,52 @@ internal import CKeyValueProto
 internal import CProtobufC
 package import KVCore
 
-package struct GetShardContentsRequest: RequestMessage, ConvertedMessage {
+/// What a server that copies a shard asks for.
+package struct ShardCopy: Sendable, Hashable {
+    package enum Part: UInt8, Sendable, CaseIterable {
+        /// Values, also those past their deadline, and tombstones.
+        case records
+        case digests
+        case calls
+        /// The records that the recipient found on its disk.
+        case disk
+    }
+
+    package var part: Part
+    /// The recipient must know this view, or a newer one.
+    package var view: UInt64
+    /// Only records with a greater version.
+    package var since: Version
+    /// Only records of these buckets of the digests, a bit for each; empty = of all.
+    package var buckets: [UInt8]
+
+    package init(part: Part, view: UInt64, since: Version = .none, buckets: [UInt8] = []) {
+        self.part = part
+        self.view = view
+        self.since = since
+        self.buckets = buckets
+    }
+
+    init(_ message: Kv__ShardCopy) {
+        self.init(
+            part: UInt8(exactly: message.part.rawValue).flatMap(Part.init) ?? .records,
+            view: message.view,
+            since: Version(rawValue: message.since),
+            buckets: Array(message.buckets.view)
+        )
+    }
+
+    func message(in builder: MessageBuilder) -> UnsafeMutablePointer<Kv__ShardCopy> {
+        let message = builder.make(kv__shard_copy__init)
+        message.pointee.part = Kv__ShardCopy__Part(UInt32(part.rawValue))
+        message.pointee.view = view
+        message.pointee.since = since.rawValue
+        message.pointee.buckets = builder.bytes(buckets)
+        return message
+    }
+}
+
+package struct GetShardContentsRequest: RequestMessage, ConvertedMessage, Hashable {
     package typealias Response = GetShardContentsResponse
     package static let method = Method.getShardContents
 
@@ -11,13 +56,14 @@ package struct GetShardContentsRequest: RequestMessage, ConvertedMessage {
     package var pageToken: [UInt8]
     /// 0 = everything in one response.
     package var maxPageBytes: Int
-    package var withTombstones: Bool
+    /// Only servers of the cluster may send it.
+    package var copy: ShardCopy?
 
-    package init(shard: Int, pageToken: [UInt8] = [], maxPageBytes: Int = 0, withTombstones: Bool = false) {
+    package init(shard: Int, pageToken: [UInt8] = [], maxPageBytes: Int = 0, copy: ShardCopy? = nil) {
         self.shard = shard
         self.pageToken = pageToken
         self.maxPageBytes = maxPageBytes
-        self.withTombstones = withTombstones
+        self.copy = copy
     }
 
     static var unpackC: UnpackFunction<Kv__GetShardContentsRequest> { kv__get_shard_contents_request__unpack }
@@ -27,7 +73,7 @@ package struct GetShardContentsRequest: RequestMessage, ConvertedMessage {
             shard: Int(message.shard),
             pageToken: Array(message.page_token.view),
             maxPageBytes: Int(message.max_page_bytes),
-            withTombstones: message.with_tombstones != 0
+            copy: message.copy.map { ShardCopy($0.pointee) }
         )
     }
 
@@ -36,7 +82,7 @@ package struct GetShardContentsRequest: RequestMessage, ConvertedMessage {
         message.pointee.shard = Int32(truncatingIfNeeded: shard)
         message.pointee.page_token = builder.bytes(pageToken)
         message.pointee.max_page_bytes = UInt32(clamping: maxPageBytes)
-        message.pointee.with_tombstones = withTombstones ? 1 : 0
+        message.pointee.copy = self.copy?.message(in: builder)
         return message
     }
 }
@@ -47,22 +93,20 @@ package struct ShardValue: Sendable, Hashable {
     /// 0 = never expires.
     package var ttlMillisecondsRemaining: Int64
     package var version: Version
-    package var expiresAt: UInt64
+    /// Only servers get tombstones.
     package var kind: RecordKind
 
     package init(
         key: [UInt8],
         value: [UInt8],
-        ttlMillisecondsRemaining: Int64,
-        version: Version,
-        expiresAt: UInt64,
-        kind: RecordKind
+        ttlMillisecondsRemaining: Int64 = 0,
+        version: Version = .none,
+        kind: RecordKind = .live
     ) {
         self.key = key
         self.value = value
         self.ttlMillisecondsRemaining = ttlMillisecondsRemaining
         self.version = version
-        self.expiresAt = expiresAt
         self.kind = kind
     }
 
@@ -71,9 +115,8 @@ package struct ShardValue: Sendable, Hashable {
             key: Array(message.key.view),
             value: Array(message.value.view),
             ttlMillisecondsRemaining: message.ttl_ms_remaining,
-            version: Version(time: message.version_time, writer: message.version_writer),
-            expiresAt: message.expires_at_ms,
-            kind: RecordKind(rawValue: UInt8(truncatingIfNeeded: message.kind.rawValue)) ?? .live
+            version: Version(rawValue: message.version),
+            kind: message.deleted != 0 ? .deleted : .live
         )
     }
 
@@ -82,10 +125,8 @@ package struct ShardValue: Sendable, Hashable {
         message.pointee.key = builder.bytes(key)
         message.pointee.value = builder.bytes(value)
         message.pointee.ttl_ms_remaining = ttlMillisecondsRemaining
-        message.pointee.version_time = version.time
-        message.pointee.version_writer = version.writer
-        message.pointee.expires_at_ms = expiresAt
-        message.pointee.kind = Kv__RecordKind(UInt32(kind.rawValue))
+        message.pointee.version = version.rawValue
+        message.pointee.deleted = kind == .deleted ? 1 : 0
         return message
     }
 }
@@ -94,23 +135,58 @@ package struct GetShardContentsResponse: ConvertedMessage, Hashable {
     package var values: [ShardValue]
     /// Empty = this was the last page.
     package var nextPageToken: [UInt8]
+    /// For servers, as all that follows: the version of the shard's newest removed tombstone.
+    package var horizon: Version
+    /// A word for each bucket.
+    package var digests: [UInt64]
+    /// A part of the shard's call table.
+    package var calls: [UInt8]
+    /// The sender's wall clock, in milliseconds since 1970.
+    package var wallMilliseconds: UInt64
 
-    package init(values: [ShardValue], nextPageToken: [UInt8] = []) {
+    package init(
+        values: [ShardValue] = [],
+        nextPageToken: [UInt8] = [],
+        horizon: Version = .none,
+        digests: [UInt64] = [],
+        calls: [UInt8] = [],
+        wallMilliseconds: UInt64 = 0
+    ) {
         self.values = values
         self.nextPageToken = nextPageToken
+        self.horizon = horizon
+        self.digests = digests
+        self.calls = calls
+        self.wallMilliseconds = wallMilliseconds
     }
 
     static var unpackC: UnpackFunction<Kv__GetShardContentsResponse> { kv__get_shard_contents_response__unpack }
 
     init(_ message: Kv__GetShardContentsResponse) {
-        values = (0..<message.n_values).map { ShardValue(message.values[$0]!.pointee) }
-        nextPageToken = Array(message.next_page_token.view)
+        self.init(
+            values: (0..<message.n_values).map { ShardValue(message.values[$0]!.pointee) },
+            nextPageToken: Array(message.next_page_token.view),
+            horizon: Version(rawValue: message.horizon),
+            digests: Array(UnsafeBufferPointer(start: message.digests, count: message.n_digests)),
+            calls: Array(message.calls.view),
+            wallMilliseconds: message.wall_ms
+        )
+    }
+
+    package var maxEncodedBytes: Int {
+        values.reduce(64 + nextPageToken.count + 8 * digests.count + calls.count) {
+            $0 + 48 + $1.key.count + $1.value.count
+        }
     }
 
     func message(in builder: MessageBuilder) -> UnsafeMutablePointer<Kv__GetShardContentsResponse> {
         let message = builder.make(kv__get_shard_contents_response__init)
         (message.pointee.n_values, message.pointee.values) = builder.list(values) { $0.message(in: builder) }
         message.pointee.next_page_token = builder.bytes(nextPageToken)
+        message.pointee.horizon = horizon.rawValue
+        (message.pointee.n_digests, message.pointee.digests) = builder.numbers(digests)
+        message.pointee.calls = builder.bytes(calls)
+        message.pointee.wall_ms = wallMilliseconds
         return message
     }
 }

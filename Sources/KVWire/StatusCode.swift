@@ -47,9 +47,10 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case none = 0
     /// ABORTED: the request was routed by another view of the shard; retry by the view in the error.
     case wrongView = 1
-    /// UNAVAILABLE: this node can't answer for the shard now; ask another one, or again after retry-after. 3 and 4 were
-    /// reasons of earlier releases.
+    /// UNAVAILABLE: this node can't answer for the shard now; ask another one, or again after retry-after.
     case notReady = 2
+    /// FAILED_PRECONDITION: the shard does not have the call, and does not take one with this number or this beginning.
+    case tooOld = 3
     /// UNKNOWN or UNAVAILABLE: a write that may or may not have happened.
     case indeterminate = 5
     /// NOT_FOUND: this node does not host the shard.

@@ -1,4 +1,4 @@
-internal import CKeyValueProto
+package import CKeyValueProto
 
 /// Asks another node for a grant, which counts from the moment at which this is sent.
 package struct HeartbeatRequest: RequestMessage, ConvertedMessage, Hashable {
@@ -111,10 +111,7 @@ package struct HeartbeatResponse: ConvertedMessage, Hashable {
             process: message.process,
             incarnation: message.incarnation,
             isGranted: message.granted != 0,
-            views: (0..<message.n_views).map { index in
-                let entry = message.views[index]!.pointee
-                return Entry(key: String(cString: entry.key), value: Array(entry.value.view), revision: entry.revision)
-            },
+            views: .init(message.views, count: message.n_views),
             change: message.change,
             wallMilliseconds: message.wall_ms,
             hasRoom: message.has_room != 0,
@@ -128,13 +125,7 @@ package struct HeartbeatResponse: ConvertedMessage, Hashable {
         message.pointee.process = process
         message.pointee.incarnation = incarnation
         message.pointee.granted = isGranted ? 1 : 0
-        (message.pointee.n_views, message.pointee.views) = builder.list(views) { view in
-            let entry = builder.make(kv__registry_entry__init)
-            entry.pointee.key = builder.text(view.key)
-            entry.pointee.value = builder.bytes(view.value)
-            entry.pointee.revision = view.revision
-            return entry
-        }
+        (message.pointee.n_views, message.pointee.views) = builder.list(views) { $0.message(in: builder) }
         message.pointee.change = change
         message.pointee.wall_ms = wallMilliseconds
         message.pointee.has_room = hasRoom ? 1 : 0
@@ -142,4 +133,26 @@ package struct HeartbeatResponse: ConvertedMessage, Hashable {
         message.pointee.unflushed_ms = unflushedMilliseconds
         return message
     }
+}
+
+extension HeartbeatResponse.Entry {
+    func message(in builder: MessageBuilder) -> UnsafeMutablePointer<Kv__RegistryEntry> {
+        let message = builder.make(kv__registry_entry__init)
+        message.pointee.key = builder.text(key)
+        message.pointee.value = builder.bytes(value)
+        message.pointee.revision = revision
+        return message
+    }
+}
+
+extension [HeartbeatResponse.Entry] {
+    /// The entries of an unpacked repeated field.
+    package init(_ messages: UnsafeMutablePointer<UnsafeMutablePointer<Kv__RegistryEntry>?>?, count: Int) {
+        self = UnsafeBufferPointer(start: messages, count: count).map { message in
+            let entry = message!.pointee
+            return Element(key: String(cString: entry.key), value: [UInt8](entry.value.view), revision: entry.revision)
+        }
+    }
+
+    var maxEncodedBytes: Int { reduce(0) { $0 + 32 + $1.key.utf8.count + $1.value.count } }
 }

@@ -1,0 +1,97 @@
+internal import CKeyValueProto
+internal import CProtobufC
+package import KVCore
+
+/// Puts RESPONSE frames into a connection's output: a header, and behind it what protobuf-c packs. Owned by one thread.
+package final class ResponseFrames {
+    /// What the next response's header says of this server's load: how many were answered before it in this pass. Each
+    /// adds itself.
+    @exclusivity(unchecked) package var load: UInt16 = 0
+
+    package init() {}
+
+    /// For the header of a response that is written now.
+    package func takeLoad() -> UInt16 {
+        defer { if load != .max { load += 1 } }
+        return load
+    }
+
+    /// The answer to a Get. The value is copied once, from where it is into the output.
+    package func get(
+        _ requestID: UInt32,
+        value: UnsafeRawBufferPointer?,
+        wasFound: Bool,
+        ttlMillisecondsRemaining: Int64 = 0,
+        version: Version = .none,
+        to output: OutputBuffer
+    ) {
+        let value = value ?? UnsafeRawBufferPointer(start: nil, count: 0)
+        let frame = output.reserve(FrameHeader.byteCount + GetResponse.overheadBytes + value.count)
+        let packed = GetResponse.pack(
+            value: value,
+            wasFound: wasFound,
+            ttlMillisecondsRemaining: ttlMillisecondsRemaining,
+            version: version,
+            to: frame + FrameHeader.byteCount
+        )
+        finish(requestID, frame, payloadBytes: packed, output)
+    }
+
+    /// The answer to a Set or a Delete.
+    package func mutation(
+        _ requestID: UInt32,
+        isConditionFailed: Bool = false,
+        version: Version = .none,
+        to output: OutputBuffer
+    ) {
+        let response = MutationResponse(isConditionFailed: isConditionFailed, version: version)
+        let frame = output.reserve(FrameHeader.byteCount + response.maxEncodedBytes)
+        finish(requestID, frame, payloadBytes: response.encode(to: frame + FrameHeader.byteCount), output)
+    }
+
+    package func response(_ requestID: UInt32, _ message: some Message, to output: OutputBuffer) {
+        let start = output.count
+        beginFrame(in: output)
+        message.append(to: output)
+        endFrame(requestID, from: start, in: output)
+    }
+
+    /// Begins a RESPONSE whose payload is appended in parts: messages whose fields, one after the other, make up the
+    /// whole.
+    package func beginFrame(in output: OutputBuffer) {
+        _ = output.reserve(FrameHeader.byteCount)
+        output.commit(FrameHeader.byteCount)
+    }
+
+    /// - Parameter start: where the RESPONSE begins in `output`.
+    package func endFrame(_ requestID: UInt32, from start: Int, in output: OutputBuffer) {
+        let payloadLength = output.count - start - FrameHeader.byteCount
+        FrameHeader(type: .response, requestID: requestID, auxiliary: UInt32(takeLoad()), payloadLength: payloadLength)
+            .write(to: output.base + start)
+    }
+
+    package func error(_ requestID: UInt32, _ error: RPCError, to output: OutputBuffer) {
+        let start = output.count
+        beginFrame(in: output)
+        error.append(to: output)
+        FrameHeader(
+            type: .response,
+            code: error.headerCode,
+            requestID: requestID,
+            auxiliary: UInt32(takeLoad()) | UInt32(error.retryAfterMilliseconds) << 16,
+            payloadLength: output.count - start - FrameHeader.byteCount
+        ).write(to: output.base + start)
+    }
+
+    @inline(__always)
+    private func finish(
+        _ requestID: UInt32,
+        _ frame: UnsafeMutableRawPointer,
+        payloadBytes: Int,
+        _ output: OutputBuffer
+    ) {
+        FrameHeader(type: .response, requestID: requestID, auxiliary: UInt32(takeLoad()), payloadLength: payloadBytes)
+            .write(to: frame)
+        output.commit(FrameHeader.byteCount + payloadBytes)
+    }
+}
