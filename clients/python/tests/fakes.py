@@ -18,6 +18,7 @@ from shardkv.frames import ACKNOWLEDGEMENT, PREFACE, Frame, FrameParser, FrameTy
 MESSAGES: dict[Method, type[Message]] = {
     Method.GET: kv_pb2.GetRequest,
     Method.SET: kv_pb2.SetRequest,
+    Method.REPLICATE_SET: kv_pb2.SetRequest,
     Method.DELETE: kv_pb2.DeleteRequest,
     Method.GET_SHARD_MAP: kv_pb2.GetShardMapRequest,
     Method.GET_VIEW: kv_pb2.GetViewRequest,
@@ -45,6 +46,7 @@ class Refusal:
     retry_after_ms: int = 0
     server_time_ms: int = 0
     view: kv_pb2.View | None = None
+    call_floor_ms: int = 0
 
 
 @dataclass(frozen=True)
@@ -56,8 +58,8 @@ class Request:
     request_id: int
 
     @property
-    def version(self) -> tuple[int, int]:
-        return self.message.version_time, self.message.version_writer
+    def call(self) -> tuple[int, int, int]:
+        return self.message.call.client, self.message.call.number, self.message.call.began_ms
 
 
 class Cut(Exception):
@@ -76,12 +78,12 @@ def patient(**changes: Any) -> Options:
 
 
 def hello(**changes: Any) -> kv_pb2.Hello:
-    defaults: dict[str, Any] = {"server_time_ms": int(time.time() * 1000), "protocol_version": 1}
+    defaults: dict[str, Any] = {"server_time_ms": int(time.time() * 1000), "protocol_version": 2}
     return kv_pb2.Hello(**defaults | changes)
 
 
 class FakeNode:
-    """Answers by its view as a server does; a script may say what it answers to Get, Set and Delete."""
+    """Answers by its view as a server does; a script may say what it answers to reads and writes."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -89,6 +91,8 @@ class FakeNode:
         self.requests: list[Request] = []
         self.cancelled: list[int] = []
         self.records: dict[bytes, kv_pb2.GetResponse] = {}
+        self.results: dict[tuple[int, int, int], bytes] = {}
+        """By call."""
         self.view: kv_pb2.View | None = None
         """None = it knows none, and takes any."""
         self.script: Script | None = None
@@ -171,13 +175,14 @@ class FakeNode:
 
     async def _answer(self, request: Request, writer: asyncio.StreamWriter) -> None:
         try:
-            is_scripted = self.script and request.method in (Method.GET, Method.SET, Method.DELETE)
+            is_scripted = self.script and request.method not in (Method.GET_SHARD_MAP, Method.GET_VIEW)
             answer = await (self.script if self.script and is_scripted else self.store)(request)
         except Cut:
             writer.transport.abort()
             return
         if isinstance(answer, Refusal):
             error = kv_pb2.Error(message="refused", server_time_ms=answer.server_time_ms, view=answer.view)
+            error.call_floor_ms = answer.call_floor_ms
             code = answer.code | answer.reason << 8
             auxiliary = answer.retry_after_ms << 16
             payload = error.SerializeToString()
@@ -195,9 +200,14 @@ class FakeNode:
         if request.method is Method.GET_VIEW:
             return (self.view or kv_pb2.View(shard=1)).SerializeToString()
         message = request.message
+        if request.method is Method.REPLICATE_SET:
+            is_taken = self.view is not None and message.view == self.view.epoch
+            if self.view and is_taken and self.view.members[0].node == self.name:
+                self.execute(request)
+            return kv_pb2.ReplicateSetResponse(taken=is_taken).SerializeToString()
         if self.view and self.name not in {member.node for member in self.view.members}:
             return Refusal(StatusCode.NOT_FOUND, Reason.NOT_HOSTED, view=self.view)
-        if self.view and request.method is not Method.GET and message.view not in (0, self.view.epoch):
+        if self.view and request.method is not Method.GET and message.view and self.view.members[0].node != self.name:
             return Refusal(StatusCode.ABORTED, Reason.WRONG_VIEW, view=self.view)
         return self.execute(request)
 
@@ -207,32 +217,23 @@ class FakeNode:
         record = self.records.get(message.key, kv_pb2.GetResponse())
         if request.method is Method.GET:
             return record.SerializeToString()
-        current = record.version_time, record.version_writer
-        condition = message.if_version_time, message.if_version_writer
-        if_absent = request.method is Method.SET and message.if_absent
-        has_failed = (if_absent and record.was_found) or (any(condition) and condition != current)
-        if request.version == current:
-            return b""
-        if has_failed:
-            time, writer = current if record.was_found else (0, 0)
-            return kv_pb2.SetResponse(
-                current_version_time=time, current_version_writer=writer, condition_failed=True
-            ).SerializeToString()
-        if request.version < current:
-            return kv_pb2.SetResponse(
-                current_version_time=current[0], current_version_writer=current[1]
-            ).SerializeToString()
-        is_set = request.method is Method.SET
+        if request.call not in self.results:
+            self.results[request.call] = self._write(request, record).SerializeToString()
+        return self.results[request.call]
+
+    def _write(self, request: Request, record: kv_pb2.GetResponse) -> kv_pb2.SetResponse:
+        message = request.message
+        if_absent = request.method is not Method.DELETE and message.if_absent
+        if (if_absent and record.was_found) or message.if_version not in (0, record.version):
+            return kv_pb2.SetResponse(condition_failed=True, version=record.version)
+        if request.method is Method.DELETE:
+            self.records.pop(message.key, None)
+            return kv_pb2.SetResponse()
+        version = len(self.results) + 1
         self.records[message.key] = kv_pb2.GetResponse(
-            value=message.value if is_set else b"",
-            was_found=is_set,
-            version_time=message.version_time,
-            version_writer=message.version_writer,
-            ttl_ms_remaining=message.ttl_ms if is_set else 0,
-            expires_at_ms=message.expires_at_ms if is_set else 0,
-            kind=kv_pb2.LIVE if is_set else kv_pb2.DELETED,
+            value=message.value, was_found=True, version=version, ttl_ms_remaining=message.ttl_ms
         )
-        return b""
+        return kv_pb2.SetResponse(version=version if message.with_version else 0)
 
 
 def always(*answers: Answer) -> Script:
@@ -262,13 +263,14 @@ class FakeCluster:
     path: Path
     nodes: dict[str, FakeNode] = field(default_factory=dict)
     records: dict[bytes, kv_pb2.GetResponse] = field(default_factory=dict)
+    results: dict[tuple[int, int, int], bytes] = field(default_factory=dict)
     number: int = 1
     """Of the newest view."""
 
     async def start(self, count: int = 3) -> FakeCluster:
         for number in range(1, count + 1):
             node = FakeNode(f"n{number}")
-            node.records = self.records
+            node.records, node.results = self.records, self.results
             self.nodes[node.name] = node
             await node.start()
         self.write_map(list(self.nodes))
@@ -296,12 +298,14 @@ class FakeCluster:
         replacement.write_bytes(self.map_content(members, nodes, epoch))
         replacement.replace(self.path)
 
-    def serve(self, *members: str, at: Iterable[str] = ()) -> kv_pb2.View:
+    def serve(self, *members: str, at: Iterable[str] = (), joining: Iterable[str] = ()) -> kv_pb2.View:
         """These nodes, all if none is named, have the next view of the shard from now on: the primary first."""
         self.number += 1
         view = kv_pb2.View(shard=1, epoch=self.number)
         for name in members:
             view.members.add(node=name, address="127.0.0.1", port=self.nodes[name].port, incarnation=1)
+        for name in joining:
+            view.joining.add(node=name, address="127.0.0.1", port=self.nodes[name].port, incarnation=1)
         for name in at or self.nodes:
             self.nodes[name].view = view if members else None
         return view

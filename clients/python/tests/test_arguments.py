@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from fakes import EVERY_CALL, FakeCluster, patient
 
-from shardkv import AsyncClient, Client, InvalidArgumentError, Options, ShardKVError, ShardMapError, StatusCode, Version
+from shardkv import AsyncClient, Client, InvalidArgumentError, Options, ShardKVError, ShardMapError, StatusCode
 from shardkv.arguments import LONGEST_SECONDS, data, seconds
 from shardkv.frames import Method
 
@@ -38,7 +38,6 @@ def named(*names: str) -> list[Call]:
 
 WITH_TTL = named("set", "set_if_absent", "compare_and_set", "increment", "set_many")
 WITH_VERSION = named("set", "delete")
-WITH_LEVEL = named("get", "get_entry", "get_many", "set", "set_many", "delete", "delete_many")
 
 
 def with_option(calls: list[Call], name: str, *values: Any) -> list[Call]:
@@ -67,7 +66,7 @@ WRONG_TYPES: list[Call] = [
     *with_option(named("set", "delete"), "durability", True, b"durable", 1),
     *with_option(WITH_TTL, "ttl", "1", b"1", True, [1], datetime.timedelta(1), 1j),
     *with_option(WITH_VERSION, "if_version", None),
-    *with_option(WITH_VERSION, "if_version", 5, (1, 2), "0" * 32, True, Version("1", 2), Version(1.5, 2)),  # type: ignore[arg-type]
+    *with_option(WITH_VERSION, "if_version", "5", (1, 2), 1.5, True),
 ]
 WRONG_VALUES: list[Call] = [
     *with_argument(ONE_KEY, 0, "", b"", bytearray(), "\ud800", released()),
@@ -76,9 +75,8 @@ WRONG_VALUES: list[Call] = [
     *(("increment", ("key", by), {}) for by in (2**63, -(2**63) - 1, 10**5000)),
     *with_option(CALLS, "timeout", math.nan, decimal.Decimal("sNaN")),
     *with_option(WITH_TTL, "ttl", 0, 0.0, -1, -0.001, math.nan, -math.inf, decimal.Decimal("sNaN")),
-    *with_option(WITH_VERSION, "if_version", Version(0, 0), Version(-1, 2), Version(1, 2**64)),
+    *with_option(WITH_VERSION, "if_version", 0, -1, 2**64),
     *with_option(named("set", "delete"), "durability", "", "DURABLE", "of_server"),
-    *with_option(WITH_LEVEL, "consistency", "banana", "", "ONE", 5, 0, ["one"]),
 ]
 
 
@@ -154,8 +152,6 @@ def test_more_than_any_server_takes_is_refused_at_once() -> None:
         *(({"nodes": [node]}, ValueError) for node in ("", "host", "host:0", "host:65536", ":9000", "host:٣")),
         ({"nodes": [("127.0.0.1", 9000)]}, TypeError),
         ({"shard_map": "map.json", "options": {"timeout": 1}}, TypeError),
-        ({"shard_map": "map.json", "read_consistency": "ONE"}, ValueError),
-        ({"shard_map": "map.json", "write_consistency": "banana"}, ValueError),
     ],
 )
 def test_what_a_client_is_made_of(arguments: dict[str, Any], kind: type[Exception]) -> None:
@@ -174,6 +170,7 @@ def test_what_a_client_is_made_of(arguments: dict[str, Any], kind: type[Exceptio
     [
         *(({name: 0}, ValueError) for name in ("timeout", "attempt_timeout", "connect_timeout", "hedge_after")),
         *(({name: "1"}, TypeError) for name in ("timeout", "retry_ratio", "retry_floor", "max_concurrent_keys")),
+        ({"replicate": 1}, TypeError),
         ({"timeout": math.nan}, ValueError),
         ({"timeout": None}, TypeError),
         ({"retry_ratio": -0.1}, ValueError),

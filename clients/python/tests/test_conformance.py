@@ -15,7 +15,6 @@ from shardkv.frames import HEADER_BYTES, PREFACE, Frame, FrameParser, FrameType,
 from shardkv.hashing import fnv1, shard_of
 from shardkv.replica_errors import ReplicaError
 from shardkv.shard_map_reader import parse_shard_map
-from shardkv.versions import Version, expiry, next_time
 
 FOLDER = Path(__file__).parents[3] / "proto" / "conformance"
 
@@ -150,19 +149,6 @@ def test_invalid_maps(vector: Any) -> None:
         parse_shard_map(content(vector))
     if "faults" in vector:
         assert list(caught.value.faults) == [f"{fault['place']}: {fault['message']}" for fault in vector["faults"]]
-
-
-def test_times_to_live() -> None:
-    for vector in load("ttl.json")["deadlines"]:
-        assert expiry(int(vector["ttl_ms"]), int(vector["now"])) == int(vector["expires_at_ms"])
-
-
-def test_versions() -> None:
-    vectors = load("versions.json")
-    versions = [Version(int(vector["time"]), int(vector["writer"])) for vector in vectors["ascending"]]
-    assert versions == sorted(set(versions))
-    for vector in vectors["stamps"]:
-        assert next_time(int(vector["clock_ms"]), int(vector["greatest_seen"])) == int(vector["time"])
 
 
 def test_the_messages_fit_in_one_process_with_those_of_etcd() -> None:

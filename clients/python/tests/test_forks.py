@@ -5,6 +5,8 @@ from __future__ import annotations
 from fakes import EVERY_CALL, FakeCluster, eventually
 from programs import play
 
+from shardkv.frames import Method
+
 
 async def test_parent_and_child_both_go_on(cluster: FakeCluster) -> None:
     async with cluster:
@@ -30,6 +32,24 @@ async def test_parent_and_child_both_go_on(cluster: FakeCluster) -> None:
     assert lines == [
         "child b'value' 1", "grandchild b'value' 1", "parent of grandchild b'value'", "parent of child b'value'",
     ]  # fmt: skip
+
+
+async def test_a_child_has_call_ids_of_its_own(cluster: FakeCluster) -> None:
+    async with cluster:
+        await play(
+            """
+            import os, sys
+            from shardkv import Client
+            with Client(sys.argv[1]) as client:
+                client.set("key", "before")
+                if child := os.fork():
+                    os.waitpid(child, 0)
+                client.set("key", "parent" if child else "child")
+            """,
+            cluster,
+        )
+    clients = {request.message.value: request.message.call.client for request in cluster.requests(Method.SET)}
+    assert clients[b"before"] == clients[b"parent"] != clients[b"child"]
 
 
 async def test_a_fork_amid_calls_of_other_threads(cluster: FakeCluster) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import random
 import re
 import subprocess
@@ -118,6 +119,15 @@ def test_conditions_and_numbers(real: RealCluster) -> None:
         assert sorted(sums) == list(range(1, 41))
         entry = client.get_entry("number")
         assert entry and entry.value == b"40" and entry.ttl and entry.ttl <= 600
+
+
+def test_replicated_sets_are_read_at_once_and_survive_a_killed_node(real: RealCluster) -> None:
+    with Client(real.path, options=dataclasses.replace(PATIENT, replicate=True)) as client:
+        for turn in range(120):
+            if turn == 60:
+                real.kill("n1")
+            assert client.set(f"key-{turn % 8}", str(turn)) == 0
+            assert client.get(f"key-{turn % 8}") == str(turn).encode()
 
 
 @contextlib.asynccontextmanager

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shardkv import ShardKVError, StatusCode, Version
+from shardkv import ShardKVError, StatusCode
 from shardkv.quoting import ShellSyntaxError, quoted, reply, tokens
 from shardkv.shell import Shell
 
@@ -25,14 +25,14 @@ class FakeClient:
         self.calls.append(("get", key, timeout))
         return self.values.get(key)
 
-    def set(self, key: bytes, value: bytes, ttl: float | None, timeout: float | None) -> Version:
+    def set(self, key: bytes, value: bytes, ttl: float | None, timeout: float | None) -> int:
         self.calls.append(("set", key, value, ttl, timeout))
         if ttl and ttl < 0:
             raise ShardKVError(StatusCode.INVALID_ARGUMENT, "negative\nTTL")
         self.values[key] = value
-        return Version(1, 2)
+        return 1
 
-    def set_if_absent(self, key: bytes, value: bytes, timeout: float | None) -> Version | None:
+    def set_if_absent(self, key: bytes, value: bytes, timeout: float | None) -> int | None:
         return None if key in self.values else self.set(key, value, None, timeout)
 
     def delete(self, key: bytes, timeout: float | None) -> None:

@@ -25,9 +25,8 @@ async def test_a_number_keeps_its_time_to_live(cluster: FakeCluster) -> None:
         await client.increment("key", ttl=600)
         await client.increment("other")
     first, second, other = (request.message for request in cluster.requests(Method.SET))
-    assert first.expires_at_ms == second.expires_at_ms > 0
     assert first.if_absent and not second.if_absent
-    assert 0 < second.ttl_ms <= 60_000 and other.ttl_ms == 0
+    assert 0 < second.ttl_ms < first.ttl_ms == 60_000 and other.ttl_ms == 0
 
 
 @pytest.mark.parametrize(

@@ -36,13 +36,13 @@ async def test_a_write_goes_without_a_view_if_no_node_tells_one(cluster: FakeClu
     assert {request.message.view for request in cluster.requests(Method.SET)} == {0}
 
 
-async def test_a_wrong_view_leads_to_the_new_primary_with_the_same_version(cluster: FakeCluster) -> None:
+async def test_a_wrong_view_leads_to_the_new_primary_with_the_same_call(cluster: FakeCluster) -> None:
     async with cluster, cluster.client(options=NO_BUDGET) as client:
         await client.set("key", "value")
         asked(cluster)
         cluster.serve("n3", "n1")
         await client.set("key", "again")
-        assert len({request.version for request in cluster.requests(Method.SET)}) == 1
+        assert len({request.call for request in cluster.requests(Method.SET)}) == 1
         assert asked(cluster, Method.SET) == [1, 0, 1]
         assert await client.get("key") == b"again"
         assert asked(cluster, Method.GET)[1] == 0
@@ -75,12 +75,26 @@ async def test_a_silent_primary_is_replaced_by_the_one_that_others_name(cluster:
         await client.set("key", "value")
         asked(cluster)
         cluster["n1"].script = always(None)
-        call = asyncio.create_task(client.set("key", "again"))
-        await eventually(lambda: bool(cluster["n1"].calls(Method.SET)))
         cluster.serve("n2", "n3", at=["n2", "n3"])
-        await call
-        assert len({request.version for request in cluster.requests(Method.SET)}) == 1
+        await client.set("key", "again")
+        assert len({request.call for request in cluster.requests(Method.SET)}) == 1
         assert asked(cluster, Method.SET) == [1, 1, 0]
+
+
+@pytest.mark.parametrize("trouble", ["refuses", "says no HELLO", "is silent"])
+async def test_a_write_goes_through_a_member_if_the_primary_cannot_be_reached(
+    cluster: FakeCluster, trouble: str
+) -> None:
+    async with cluster, cluster.client(options=patient(attempt_timeout=0.05)) as client:
+        cluster["n1"].script = always(None)
+        if trouble == "refuses":
+            await cluster["n1"].stop()
+        elif trouble == "says no HELLO":
+            cluster["n1"].hello = None
+        client._session.cluster.learn(cluster.serve("n1", "n2"))
+        assert await client.set("key", "value")
+    assert [request.message.view for request in cluster["n2"].calls(Method.SET)] == [0]
+    assert len({request.call for request in cluster.requests(Method.SET)}) == 1
 
 
 async def test_other_nodes_are_asked_when_no_member_can_be_reached(cluster: FakeCluster) -> None:
@@ -121,6 +135,7 @@ async def test_a_stranger_is_not_asked(cluster: FakeCluster) -> None:
         cluster["n1"].hello = hello(node="n2")
         for _ in range(6):
             assert await client.get("key") is None
+        cluster.serve("n1")
         with pytest.raises(ShardKVError, match="correct the shard map") as caught:
             await client.set("key", "value", timeout=0.5)
         assert caught.value.code is StatusCode.UNAVAILABLE and not caught.value.is_indeterminate

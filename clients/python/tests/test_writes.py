@@ -1,13 +1,14 @@
-"""Writes: one request to the primary, one version in all attempts, and what the caller is told."""
+"""Writes: one request to the primary, one call id in all attempts, and what the caller is told."""
 
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import math
 import time
 
 import pytest
-from fakes import Cut, FakeCluster, Refusal, Request, always, eventually, patient, then_store
+from fakes import Answer, Cut, FakeCluster, FakeNode, Refusal, Request, always, eventually, patient, then_store
 
 from shardkv import (
     IndeterminateWriteError,
@@ -22,16 +23,18 @@ from shardkv.frames import Method
 
 NO_BUDGET = patient(retry_ratio=0, retry_floor=0)
 BRIEF = Options(timeout=0.3)
-AHEAD = 5_000_000_000_000 << 16
-"""The time of a version of the year 2128."""
+TOO_OLD = Refusal(StatusCode.FAILED_PRECONDITION, Reason.TOO_OLD)
 
 
-def superseded(time: int, writer: int = 2) -> bytes:
-    return kv_pb2.SetResponse(current_version_time=time, current_version_writer=writer).SerializeToString()
+def lose_first_answer(node: FakeNode, *answers: Answer) -> None:
+    """The node executes a write, and cuts the connection. Then it goes on as `then_store` says."""
 
+    async def script(request: Request) -> Answer:
+        node.execute(request)
+        then_store(node, *answers)
+        raise Cut
 
-async def cut(request: Request) -> bytes:
-    raise Cut
+    node.script = script
 
 
 async def failure_of_a_set(cluster: FakeCluster, options: Options) -> ShardKVError:
@@ -49,20 +52,32 @@ async def test_only_the_primary_is_asked(cluster: FakeCluster) -> None:
         assert await client.delete("key")
     (first, last) = cluster.requests(Method.SET, Method.DELETE)
     assert first.node == last.node == "n1"
-    assert first.version == version and first.version < last.version
-    assert 0 < first.message.ttl_ms <= 60_000
-    for stamp in (first.message.version_time >> 16, first.message.expires_at_ms - 60_000):
-        assert abs(stamp - time.time() * 1000) < 60_000
+    assert version == 1 and first.message.ttl_ms == 60_000
+    assert first.message.call.client == last.message.call.client != 0
+    assert abs(first.message.call.began_ms - time.time() * 1000) < 60_000
 
 
-async def test_a_retry_has_the_same_version_and_less_time_to_live(cluster: FakeCluster) -> None:
+async def test_a_retry_is_the_same_request(cluster: FakeCluster) -> None:
     async with cluster, cluster.client() as client:
-        then_store(cluster["n1"], Refusal(StatusCode.UNAVAILABLE, Reason.NOT_READY, retry_after_ms=100))
+        then_store(cluster["n1"], Refusal(StatusCode.UNAVAILABLE, Reason.NOT_READY, retry_after_ms=20))
         await client.set("key", "value", ttl=60)
     first, last = cluster.requests(Method.SET)
-    assert first.version == last.version
-    assert first.message.expires_at_ms == last.message.expires_at_ms
-    assert last.message.ttl_ms <= first.message.ttl_ms - 100
+    assert first.message == last.message
+
+
+async def test_a_call_is_open_until_it_has_any_outcome(cluster: FakeCluster) -> None:
+    async with cluster, cluster.client() as client:
+        then_store(cluster["n1"], None, b"", Refusal(StatusCode.RESOURCE_EXHAUSTED, Reason.MEMORY_FULL))
+        waiting = asyncio.create_task(client.set("key", "1"))
+        await eventually(lambda: bool(cluster.requests(Method.SET)))
+        await client.set("key", "2")
+        with pytest.raises(ShardKVError):
+            await client.set("key", "3")
+        waiting.cancel()
+        await asyncio.wait([waiting])
+        await client.set("key", "4")
+    calls = [request.message.call for request in cluster.requests(Method.SET)]
+    assert [(call.number, call.first_open) for call in calls] == [(1, 1), (2, 1), (3, 1), (4, 4)]
 
 
 @pytest.mark.parametrize(
@@ -95,6 +110,7 @@ async def test_what_no_retry_mends_is_no_doubt(cluster: FakeCluster) -> None:
 async def test_silence_leaves_a_doubt(cluster: FakeCluster) -> None:
     async with cluster:
         then_store(cluster["n1"], b"", None, None)
+        cluster["n2"].script = cluster["n3"].script = always(None)
         error = await failure_of_a_set(cluster, BRIEF)
     assert isinstance(error, IndeterminateWriteError) and error.is_indeterminate
     assert (error.code, error.reason) == (StatusCode.UNKNOWN, Reason.INDETERMINATE)
@@ -117,52 +133,50 @@ async def test_an_exhausted_budget_is_an_error_of_its_own(cluster: FakeCluster) 
     assert len(cluster.requests(Method.SET)) == 1
 
 
-async def test_a_greater_version_is_stamped_above(cluster: FakeCluster) -> None:
-    ahead = int((time.time() + 1800) * 1000) << 16  # later stamps follow it, because it is less than an hour ahead
+@pytest.mark.parametrize("ahead_ms, floor_ahead_ms", [(3_600_000, -60_000), (-3_600_000, -60_000), (0, 3_600_000)])
+async def test_a_call_that_is_too_old_begins_anew_by_the_shards_clock(
+    cluster: FakeCluster, ahead_ms: int, floor_ahead_ms: int
+) -> None:
+    clock = int(time.time() * 1000) + ahead_ms
+    floor = clock + floor_ahead_ms
+    async with cluster, cluster.client(options=NO_BUDGET) as client:
+        then_store(cluster["n1"], dataclasses.replace(TOO_OLD, server_time_ms=clock, call_floor_ms=floor))
+        await client.set("key", "value")
+        await client.set("key", "later")
+    calls = [request.message.call for request in cluster.requests(Method.SET)]
+    assert [(call.number, call.first_open) for call in calls] == [(1, 1), (2, 2), (3, 3)]
+    assert all(0 <= call.began_ms - max(clock, floor + 1) < 60_000 for call in calls[1:])
+
+
+@pytest.mark.parametrize("refusal", [TOO_OLD, Refusal(StatusCode.RESOURCE_EXHAUSTED, Reason.MEMORY_FULL)])
+async def test_a_refusal_of_a_call_in_doubt_leaves_the_doubt(cluster: FakeCluster, refusal: Refusal) -> None:
     async with cluster, cluster.client() as client:
-        cluster.records[b"key"] = kv_pb2.GetResponse(value=b"x", was_found=True, version_time=ahead, version_writer=2)
-        version = await client.set("key", "after")
-        assert version and version.time == ahead + 1
-        assert cluster.records[b"key"].value == b"after"
-        later = await client.set("other", "value")
-        assert later and later > version
-    assert len(cluster.requests(Method.SET)) == 3
-
-
-async def test_a_version_of_the_year_2200_cannot_be_replaced(cluster: FakeCluster) -> None:
-    async with cluster, cluster.client() as client:
-        cluster["n1"].script = always(superseded(2**64 - 1))
-        with pytest.raises(ShardKVError, match="2200") as caught:
-            await client.set("key", "value")
-        assert caught.value.code is StatusCode.OUT_OF_RANGE
-
-
-async def test_a_write_in_doubt_is_not_stamped_anew(cluster: FakeCluster) -> None:
-    async with cluster, cluster.client() as client:
-        answers = [cut, always(superseded(2**62)), always(superseded(2**62))]
-
-        async def script(request: Request) -> bytes | Refusal | None:
-            return await answers.pop(0)(request)
-
-        cluster["n1"].script = script
+        lose_first_answer(cluster["n1"], refusal)
         with pytest.raises(IndeterminateWriteError):
             await client.set("key", "value")
-    assert len({request.version for request in cluster.requests(Method.SET)}) == 1
+    first, last = cluster.requests(Method.SET)
+    assert first.call == last.call
 
 
-@pytest.mark.parametrize("writer, is_done", [(2, True), (3, False)])
-async def test_a_write_that_another_one_overtook_is_done(cluster: FakeCluster, writer: int, is_done: bool) -> None:
-    """Unless the other one may have depended on what it replaced."""
-    async with cluster, cluster.client() as client:
-        then_store(cluster["n1"], superseded(AHEAD, writer), superseded(AHEAD + 5, writer))
-        await client.set("key", "value")
-    assert len(cluster.requests(Method.SET)) == (2 if is_done else 3)
+async def test_the_code_unknown_is_final(cluster: FakeCluster) -> None:
+    async with cluster:
+        then_store(cluster["n1"], b"", Refusal(StatusCode.UNKNOWN, Reason.INDETERMINATE))
+        assert (await failure_of_a_set(cluster, patient())).is_indeterminate
+    assert len(cluster.requests(Method.SET)) == 1
+
+
+async def test_a_call_that_runs_out_of_time_shows_the_last_refusal(cluster: FakeCluster) -> None:
+    async with cluster:
+        then_store(cluster["n1"], b"", Refusal(StatusCode.UNAVAILABLE, Reason.NOT_READY), None)
+        cluster.serve("n1")
+        error = await failure_of_a_set(cluster, Options(timeout=1))
+    assert "n1: UNAVAILABLE: refused" in error.message
 
 
 async def test_conditions(cluster: FakeCluster) -> None:
     async with cluster, cluster.client() as client:
         first = await client.set_if_absent("key", "a")
-        assert first and first.is_conditional
+        assert first
         assert await client.set_if_absent("key", "b") is None
         second = await client.set("key", "b", if_version=first)
         assert second and second > first
@@ -184,16 +198,13 @@ async def test_a_write_names_its_level_or_that_of_its_client(cluster: FakeCluste
     assert levels == [kv_pb2.DURABLE, kv_pb2.OF_SERVER, kv_pb2.MEMORY, kv_pb2.LOGGED]
 
 
-async def test_a_condition_that_fails_after_a_lost_answer_is_a_doubt(cluster: FakeCluster) -> None:
+async def test_the_answer_to_a_repeated_call_ends_the_doubt(cluster: FakeCluster) -> None:
     async with cluster, cluster.client() as client:
-        answers = [cut, always(kv_pb2.SetResponse(condition_failed=True).SerializeToString())]
-
-        async def script(request: Request) -> bytes | Refusal | None:
-            return await answers.pop(0)(request)
-
-        cluster["n1"].script = script
-        with pytest.raises(IndeterminateWriteError):
-            await client.set_if_absent("key", "value")
+        lose_first_answer(cluster["n1"])
+        assert await client.set_if_absent("key", "a") == 1
+        lose_first_answer(cluster["n1"])
+        assert await client.set_if_absent("key", "b") is None
+    assert len(cluster.requests(Method.SET)) == 4
 
 
 async def test_a_write_cancelled_on_its_way_is_in_doubt_and_cancels_its_request(cluster: FakeCluster) -> None:
@@ -279,19 +290,4 @@ async def test_a_ttl_is_rounded_up_and_saturates(cluster: FakeCluster) -> None:
         for ttl in (0.0001, 0.0015, 1e30, math.inf, None):
             await client.set("key", "value", ttl=ttl)
     sent = [request.message.ttl_ms for request in cluster.requests(Method.SET)]
-    assert sent[0] == 1 and sent[1] <= 2 and sent[2] > 2**62 and sent[3] > 2**62 and sent[4] == 0
-    assert cluster.requests(Method.SET)[4].message.expires_at_ms == 0
-
-
-async def test_levels_of_earlier_releases_have_no_effect(cluster: FakeCluster) -> None:
-    async with cluster, cluster.client() as client:
-        for level in ("one", "quorum", "all"):
-            with pytest.warns(DeprecationWarning, match="no effect") as caught:
-                await client.set("key", level, consistency=level)
-            assert caught[0].filename == __file__
-            with pytest.warns(DeprecationWarning):
-                assert await client.get("key", consistency=level) == level.encode()
-        with pytest.raises(ValueError, match="must be one of one, quorum, all"):
-            await client.get("key", consistency="two")
-        with pytest.warns(DeprecationWarning):
-            cluster.client(read_consistency="quorum")
+    assert sent == [1, 2, 2**63 - 1, 2**63 - 1, 0]

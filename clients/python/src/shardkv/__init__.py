@@ -9,7 +9,6 @@ with Client("shardmap.json") as client:
 
 from .blocking import Client
 from .client import AsyncClient, Entry
-from .consistency import Consistency
 from .errors import (
     BatchError,
     ClientClosedError,
@@ -23,14 +22,12 @@ from .options import Options
 from .replica_errors import ReplicaFailure
 from .shard_map import ShardMap
 from .status import Reason, StatusCode
-from .versions import Version
 
 __all__ = [
     "AsyncClient",
     "BatchError",
     "Client",
     "ClientClosedError",
-    "Consistency",
     "Entry",
     "IndeterminateWriteError",
     "InvalidArgumentError",
@@ -42,5 +39,4 @@ __all__ = [
     "ShardMap",
     "ShardMapError",
     "StatusCode",
-    "Version",
 ]

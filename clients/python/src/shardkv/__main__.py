@@ -10,7 +10,6 @@ import sys
 from pathlib import Path
 
 from .blocking import Client
-from .consistency import Consistency
 from .errors import ShardKVError
 from .options import Options
 from .shell import run_shell
@@ -32,9 +31,7 @@ def _parser() -> argparse.ArgumentParser:
     shell.add_argument("--shardmap", help="the shard map's file; without it, the environment variable SHARDKV_SHARDMAP")
     shell.add_argument("--nodes", help="in place of a map: HOST:PORT,… of nodes to ask for it")
     shell.add_argument("--timeout", type=_duration, help="how long a call may take, with its unit: 250ms, 1s, 2m")
-    for option in ("--write-consistency", "--read-consistency"):
-        levels = [level.value for level in Consistency]
-        shell.add_argument(option, choices=levels, help="has no effect any more: for scripts of earlier releases")
+    shell.add_argument("--replicate", action="store_true", help="send each set to all replicas at once")
     shell.add_argument(
         "--hedge-after", type=_duration, help="when a read also asks the next replica: 20ms; never without it"
     )
@@ -69,7 +66,9 @@ def _options(arguments: argparse.Namespace) -> Options:
     token = os.environ.get("SHARDKV_TOKEN")
     if arguments.token_file:
         token = Path(arguments.token_file).read_text()
-    return Options(hedge_after=arguments.hedge_after, tls=_tls(arguments), token=token or None)
+    return Options(
+        replicate=arguments.replicate, hedge_after=arguments.hedge_after, tls=_tls(arguments), token=token or None
+    )
 
 
 def main() -> int:

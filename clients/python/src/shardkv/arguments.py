@@ -7,14 +7,11 @@ from __future__ import annotations
 
 import math
 import operator
-import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
 from typing import Any, Literal, SupportsIndex, cast, get_args
 
-from .consistency import Consistency
 from .errors import InvalidArgumentError
-from .versions import NO_VERSION, Version
 
 Key = str | bytes | bytearray | memoryview
 Value = str | bytes | bytearray | memoryview
@@ -113,19 +110,6 @@ def ttl_ms(ttl: object) -> int:
     return MAX_TTL_MS if milliseconds >= MAX_TTL_MS else max(1, math.ceil(round(milliseconds, 3)))
 
 
-def ignore_level(value: object) -> None:
-    """Levels of consistency have no effect any more. For the calls of earlier programs; None = there is none."""
-    if value is None:
-        return
-    try:
-        Consistency(value)
-    except ValueError:
-        names = ", ".join(known.value for known in Consistency)
-        raise InvalidArgumentError(f"unknown consistency {value!r}: it must be one of {names}") from None
-    message = "consistency has no effect any more: reads see all that was written before; leave it out"
-    warnings.warn(message, DeprecationWarning, stacklevel=3)
-
-
 def integer(what: str, value: object) -> int:
     """A whole number of 64 bits."""
     if isinstance(value, bool) or not isinstance(value, SupportsIndex):
@@ -145,24 +129,19 @@ def durability(value: Any) -> Durability | None:
     return cast("Durability | None", value)
 
 
-def if_version(version: object) -> Version | None:
-    """A condition. None is refused: a write whose condition failed returns it, so it must not mean "in any case"."""
+def if_version(version: object) -> int:
+    """A condition; 0 = none. None is refused: a write whose condition failed returns it."""
     if version is OMITTED:
-        return None
+        return 0
     if version is None:
         raise TypeError(
-            "if_version must be a Version, not None; check whether the write that returned it has happened, "
+            "if_version must be an int, not None; check whether the write that returned it has happened, "
             "or leave if_version out to write without a condition"
         )
-    if not isinstance(version, Version):
-        raise TypeError(f"if_version must be a Version, not {type(version).__name__}; Version.parse reads its text")
-    if version == NO_VERSION:
-        raise InvalidArgumentError("if_version is no entry's version: both of its parts are 0")
-    for part in version:
-        if not isinstance(part, int):
-            raise TypeError(f"the parts of if_version must be int, not {type(part).__name__}")
-        if not 0 <= part < 2**64:
-            raise InvalidArgumentError("the parts of if_version must be from 0 to 2**64 - 1")
+    if isinstance(version, bool) or not isinstance(version, int):
+        raise TypeError(f"if_version must be an int, not {type(version).__name__}")
+    if not 0 < version < 2**64:
+        raise InvalidArgumentError("if_version is no entry's version: it must be from 1 to 2**64 - 1")
     return version
 
 

@@ -10,13 +10,12 @@ from types import TracebackType
 from typing import Any, NoReturn, TypeVar
 
 from . import arguments, forks
-from .arguments import OMITTED, Durability, Key, Omitted, Value, ignore_level
-from .client import AsyncClient, Entry, Level
+from .arguments import OMITTED, Durability, Key, Omitted, Value
+from .client import AsyncClient, Entry
 from .errors import ClientClosedError
 from .loop_thread import LoopThread, refuse_at_the_end
 from .options import Options
 from .shard_map import ShardMap
-from .versions import Version
 
 Result = TypeVar("Result")
 
@@ -35,11 +34,7 @@ class Client:
         *,
         nodes: Sequence[str] = (),
         options: Options | None = None,
-        read_consistency: Level = None,
-        write_consistency: Level = None,
     ) -> None:
-        ignore_level(read_consistency)
-        ignore_level(write_consistency)
         self._client = AsyncClient(shard_map, nodes=nodes, options=options)
         self._lock = threading.RLock()
         self._is_closed = False
@@ -83,14 +78,12 @@ class Client:
         self._open_thread()
         return self._client.shard_map
 
-    def get(self, key: Key, *, consistency: Level = None, timeout: float | None = None) -> bytes | None:
+    def get(self, key: Key, *, timeout: float | None = None) -> bytes | None:
         """The key's value; None if there is none."""
-        ignore_level(consistency)
         return self._run(self._client.get(key, timeout=timeout), timeout)
 
-    def get_entry(self, key: Key, *, consistency: Level = None, timeout: float | None = None) -> Entry | None:
+    def get_entry(self, key: Key, *, timeout: float | None = None) -> Entry | None:
         """The key's value with its time to live and its version; None if there is none."""
-        ignore_level(consistency)
         return self._run(self._client.get_entry(key, timeout=timeout), timeout)
 
     def set(
@@ -99,23 +92,22 @@ class Client:
         value: Value,
         *,
         ttl: float | None = None,
-        if_version: Version | Omitted = OMITTED,
+        if_version: int | Omitted = OMITTED,
         durability: Durability | None = None,
-        consistency: Level = None,
         timeout: float | None = None,
-    ) -> Version | None:
+    ) -> int | None:
         """Stores a value on all replicas, for `ttl` seconds; None = until it is replaced or deleted.
 
         With `if_version` only if nobody has written the key since. Returns the new entry's version; None = another
         version is in place, or none, and nothing has changed. `if_version=None` raises TypeError.
+        A Set that `Options.replicate` applies to returns 0.
         """
-        ignore_level(consistency)
         work = self._client.set(key, value, ttl=ttl, if_version=if_version, durability=durability, timeout=timeout)
         return self._run(work, timeout, is_write=True)
 
     def set_if_absent(
         self, key: Key, value: Value, *, ttl: float | None = None, timeout: float | None = None
-    ) -> Version | None:
+    ) -> int | None:
         """Stores a value if the key has none. Returns the new entry's version; None = the key has a value."""
         work = self._client.set_if_absent(key, value, ttl=ttl, timeout=timeout)
         return self._run(work, timeout, is_write=True)
@@ -131,16 +123,14 @@ class Client:
         self,
         key: Key,
         *,
-        if_version: Version | Omitted = OMITTED,
+        if_version: int | Omitted = OMITTED,
         durability: Durability | None = None,
-        consistency: Level = None,
         timeout: float | None = None,
     ) -> bool:
         """Removes a key; it need not be there. With `if_version` only if nobody has written the key since.
 
         Returns whether it happened: False = another version is in place, or none. `if_version=None` raises TypeError.
         """
-        ignore_level(consistency)
         work = self._client.delete(key, if_version=if_version, durability=durability, timeout=timeout)
         return self._run(work, timeout, is_write=True)
 
@@ -151,11 +141,8 @@ class Client:
         """
         return self._run(self._client.increment(key, by, ttl=ttl, timeout=timeout), timeout, is_write=True)
 
-    def get_many(
-        self, keys: Iterable[Key], *, consistency: Level = None, timeout: float | None = None
-    ) -> dict[bytes, bytes]:
+    def get_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> dict[bytes, bytes]:
         """The values of those keys that have one. If some fail, raises BatchError, which holds the other values."""
-        ignore_level(consistency)
         # Whatever makes the keys runs in the caller's thread: it may use this client.
         return self._run(self._client.get_many(arguments.keys(keys), timeout=timeout), timeout, is_batch=True)
 
@@ -164,17 +151,14 @@ class Client:
         values: Mapping[Key, Value] | Mapping[str, Value] | Mapping[bytes, Value],
         *,
         ttl: float | None = None,
-        consistency: Level = None,
         timeout: float | None = None,
     ) -> None:
         """Stores values, each by itself. Raises BatchError if some keys fail; the others are stored."""
-        ignore_level(consistency)
         work = self._client.set_many(arguments.items(values), ttl=ttl, timeout=timeout)
         self._run(work, timeout, is_write=True, is_batch=True)
 
-    def delete_many(self, keys: Iterable[Key], *, consistency: Level = None, timeout: float | None = None) -> None:
+    def delete_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> None:
         """Removes keys, each by itself. Raises BatchError if some fail; the others are removed."""
-        ignore_level(consistency)
         work = self._client.delete_many(arguments.keys(keys), timeout=timeout)
         self._run(work, timeout, is_write=True, is_batch=True)
 

@@ -11,7 +11,6 @@ from .cluster import Cluster
 from .errors import BatchError, ShardKVError
 from .reads import ReadOne
 from .status import StatusCode
-from .versions import Version
 from .writes import Write, write
 
 Result = TypeVar("Result")
@@ -23,8 +22,8 @@ async def read(cluster: Cluster, key: bytes, timeout: float, *, with_metadata: b
     return await ReadOne(cluster, shard, kv_pb2.GetRequest(key=key, with_metadata=with_metadata), deadline).run()
 
 
-async def change(cluster: Cluster, request: Write, timeout: float) -> Version | None:
-    """The write's version; None = its condition did not hold. Raises ShardKVError."""
+async def change(cluster: Cluster, request: Write, timeout: float) -> int | None:
+    """See RunningWrite. Raises ShardKVError."""
     shard, deadline = _begin(cluster, request.key, timeout)
     return await write(cluster, shard, request, deadline)
 

@@ -11,17 +11,12 @@ from typing import NoReturn
 from . import arguments, kv_pb2
 from .arguments import OMITTED, Durability, Key, Omitted, Value
 from .calls import change, change_each, compare_and_set, increment, read, read_each
-from .consistency import Consistency
 from .errors import InvalidArgumentError
 from .map_sources import MapFile, MapServers, MapSource
 from .options import Options
 from .session import Session
 from .shard_map import ShardMap
-from .versions import Version
 from .writes import Write
-
-Level = Consistency | str | None
-"""Has no effect any more."""
 
 
 @dataclass(frozen=True)
@@ -31,7 +26,8 @@ class Entry:
     value: bytes
     ttl: float | None
     """Seconds left to live; None = never expires."""
-    version: Version
+    version: int
+    """Grows with each write of the key, also after a delete, so it is a fencing token."""
 
 
 class AsyncClient:
@@ -47,12 +43,8 @@ class AsyncClient:
         *,
         nodes: Sequence[str] = (),
         options: Options | None = None,
-        read_consistency: Level = None,
-        write_consistency: Level = None,
     ) -> None:
         """Routes by the shard map's file, or by the map that one of `nodes` ("HOST:PORT") tells."""
-        arguments.ignore_level(read_consistency)
-        arguments.ignore_level(write_consistency)
         addresses = arguments.addresses(nodes)
         if (shard_map is None) == (not addresses):
             raise InvalidArgumentError("give either a shard map's file or addresses of nodes")
@@ -83,23 +75,21 @@ class AsyncClient:
         """The map in force."""
         return self._session.known.routing.map
 
-    async def get(self, key: Key, *, consistency: Level = None, timeout: float | None = None) -> bytes | None:
+    async def get(self, key: Key, *, timeout: float | None = None) -> bytes | None:
         """The key's value; None if there is none.
 
         One replica answers, with the newest value that was acknowledged before this call, or a newer one.
         """
-        arguments.ignore_level(consistency)
         response = await self._read(key, timeout)
         return response.value if response.was_found else None
 
-    async def get_entry(self, key: Key, *, consistency: Level = None, timeout: float | None = None) -> Entry | None:
+    async def get_entry(self, key: Key, *, timeout: float | None = None) -> Entry | None:
         """The key's value with its time to live and its version; None if there is none."""
-        arguments.ignore_level(consistency)
         response = await self._read(key, timeout, with_metadata=True)
         if not response.was_found:
             return None
         ttl = response.ttl_ms_remaining / 1000 if response.ttl_ms_remaining else None
-        return Entry(response.value, ttl, Version(response.version_time, response.version_writer))
+        return Entry(response.value, ttl, response.version)
 
     async def set(
         self,
@@ -107,19 +97,18 @@ class AsyncClient:
         value: Value,
         *,
         ttl: float | None = None,
-        if_version: Version | Omitted = OMITTED,
+        if_version: int | Omitted = OMITTED,
         durability: Durability | None = None,
-        consistency: Level = None,
         timeout: float | None = None,
-    ) -> Version | None:
+    ) -> int | None:
         """Stores a value on all replicas, for `ttl` seconds; None = until it is replaced or deleted.
 
         With `if_version` only if nobody has written the key since. Returns the new entry's version; None = another
         version is in place, or none, and nothing has changed. `if_version=None` raises TypeError.
+        A Set that `Options.replicate` applies to returns 0.
 
         `durability` is "memory", "logged" or "durable"; None = that of `Options`. The last two need servers with disks.
         """
-        arguments.ignore_level(consistency)
         request = Write(
             key=arguments.key(key),
             value=arguments.data("value", value),
@@ -131,7 +120,7 @@ class AsyncClient:
 
     async def set_if_absent(
         self, key: Key, value: Value, *, ttl: float | None = None, timeout: float | None = None
-    ) -> Version | None:
+    ) -> int | None:
         """Stores a value if the key has none. Returns the new entry's version; None = the key has a value."""
         name, data, ttl_ms = arguments.key(key), arguments.data("value", value), arguments.ttl_ms(ttl)
         request = Write(key=name, value=data, ttl_ms=ttl_ms, if_absent=True)
@@ -149,16 +138,14 @@ class AsyncClient:
         self,
         key: Key,
         *,
-        if_version: Version | Omitted = OMITTED,
+        if_version: int | Omitted = OMITTED,
         durability: Durability | None = None,
-        consistency: Level = None,
         timeout: float | None = None,
     ) -> bool:
         """Removes a key; it need not be there. With `if_version` only if nobody has written the key since.
 
         Returns whether it happened: False = another version is in place, or none. `if_version=None` raises TypeError.
         """
-        arguments.ignore_level(consistency)
         request = Write(
             key=arguments.key(key),
             if_version=arguments.if_version(if_version),
@@ -175,11 +162,8 @@ class AsyncClient:
         name, amount, ttl_ms = arguments.key(key), arguments.integer("by", by), arguments.ttl_ms(ttl)
         return await increment(self._session.cluster, name, amount, ttl_ms, self._seconds(timeout))
 
-    async def get_many(
-        self, keys: Iterable[Key], *, consistency: Level = None, timeout: float | None = None
-    ) -> dict[bytes, bytes]:
+    async def get_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> dict[bytes, bytes]:
         """The values of those keys that have one. If some fail, raises BatchError, which holds the other values."""
-        arguments.ignore_level(consistency)
         return await read_each(self._session.cluster, arguments.keys(keys), arguments.optional_seconds(timeout))
 
     async def set_many(
@@ -187,20 +171,15 @@ class AsyncClient:
         values: Mapping[Key, Value] | Mapping[str, Value] | Mapping[bytes, Value],
         *,
         ttl: float | None = None,
-        consistency: Level = None,
         timeout: float | None = None,
     ) -> None:
         """Stores values, each by itself. Raises BatchError if some keys fail; the others are stored."""
-        arguments.ignore_level(consistency)
         data, ttl_ms, seconds = arguments.items(values), arguments.ttl_ms(ttl), arguments.optional_seconds(timeout)
         writes = [Write(key=key, value=value, ttl_ms=ttl_ms) for key, value in data.items()]
         await change_each(self._session.cluster, writes, seconds)
 
-    async def delete_many(
-        self, keys: Iterable[Key], *, consistency: Level = None, timeout: float | None = None
-    ) -> None:
+    async def delete_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> None:
         """Removes keys, each by itself. Raises BatchError if some fail; the others are removed."""
-        arguments.ignore_level(consistency)
         writes = [Write(key=key) for key in arguments.keys(keys)]
         await change_each(self._session.cluster, writes, arguments.optional_seconds(timeout))
 

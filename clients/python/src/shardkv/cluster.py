@@ -1,4 +1,4 @@
-"""What all calls of a client share: routes, connections, the clock, the nodes' health, the budget."""
+"""What all calls of a client share: routes, connections, call ids, the nodes' health, the budget."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ import asyncio
 import itertools
 import logging
 import random
+from collections import defaultdict
 from collections.abc import Coroutine
 
 from . import kv_pb2
+from .call_ids import CallSeries, new_client_number
 from .connection import Answer
 from .connections import NodeConnections
 from .errors import ClientClosedError, ShardKVError
@@ -21,7 +23,6 @@ from .retries import RetryBudget
 from .routing import Route, Routing
 from .shard_map import ShardMap, address_of
 from .status import StatusCode
-from .versions import VersionClock
 from .view_search import ViewSearch
 
 logger = logging.getLogger("shardkv")
@@ -33,7 +34,9 @@ class Cluster:
     def __init__(self, options: Options) -> None:
         self.options = options
         self.loop = asyncio.get_running_loop()
-        self.clock = VersionClock()
+        client = new_client_number()  # a forked child makes a Cluster of its own
+        self.series: defaultdict[int, CallSeries] = defaultdict(lambda: CallSeries(client))
+        """By shard."""
         self.identity = ClusterIdentity()
         self.health = NodeHealth()
         self.budget = RetryBudget(options.retry_ratio, options.retry_floor)
@@ -94,8 +97,8 @@ class Cluster:
             self.learn(error.view)
 
     def learn(self, view: kv_pb2.View) -> None:
-        """Takes in a view that a server told, and where its members are."""
-        for member in view.members:
+        """Takes in a view that a server told, and where its replicas are."""
+        for member in (*view.members, *view.joining):
             self.connections.learn(member.node, address_of(member.address, member.port))
         self.routing.learn(view)
 

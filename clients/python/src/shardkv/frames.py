@@ -6,7 +6,7 @@ import enum
 import struct
 from typing import NamedTuple
 
-PREFACE = b"ShardKV\x01"
+PREFACE = b"ShardKV\x02"
 HEADER_BYTES = 16
 ACKNOWLEDGEMENT = 1
 """The flag of a PING that answers one."""
@@ -35,6 +35,7 @@ class Method(enum.IntEnum):
     GET_SHARD_MAP = 0x0005
     GET_VIEW = 0x0006
     AUTHENTICATE = 0x0008
+    REPLICATE_SET = 0x0009
 
 
 class Frame(NamedTuple):

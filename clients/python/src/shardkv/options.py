@@ -16,10 +16,13 @@ class Options:
     timeout: float = 3.0
     """Of a whole call, retries included; each call may say otherwise."""
     attempt_timeout: float = 0.25
-    """How long a read waits for one replica while there is another to ask."""
+    """How long a call waits for one replica before it turns to others."""
     connect_timeout: float = 1.0
     durability: Durability | None = None
     """Of all writes that name no level; None = the servers' level."""
+    replicate: bool = False
+    """Sends each Set that has no condition and is not durable to all replicas at once, and `set` then returns 0 in
+    place of its version. It saves a round trip between replicas in different zones; elsewhere it only costs CPU."""
     hedge_after: float | None = None
     """When a read also asks the next replica, if the first has not answered; None = never."""
     retry_ratio: float = 0.1
@@ -39,6 +42,8 @@ class Options:
     def __post_init__(self) -> None:
         """Raises TypeError and InvalidArgumentError."""
         durability(self.durability)
+        if not isinstance(self.replicate, bool):
+            raise TypeError(f"replicate must be a bool, not {type(self.replicate).__name__}")
         if not isinstance(self.tls, ssl.SSLContext | None):
             raise TypeError(f"tls must be an ssl.SSLContext, not {type(self.tls).__name__}")
         for name in ("tls_server_name", "token"):

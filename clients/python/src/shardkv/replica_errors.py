@@ -23,6 +23,7 @@ class ReplicaError(Exception):
     reason: Reason = Reason.NONE
     retry_after_ms: int = 0
     server_time_ms: int = 0
+    call_floor_ms: int = 0
     view: kv_pb2.View | None = field(default=None, repr=False)
 
     def __str__(self) -> str:
@@ -41,6 +42,7 @@ class ReplicaError(Exception):
             Reason(frame.code >> 8),
             retry_after_ms=frame.retry_after_ms,
             server_time_ms=details.server_time_ms,
+            call_floor_ms=details.call_floor_ms,
             view=details.view if details.HasField("view") else None,
         )
 

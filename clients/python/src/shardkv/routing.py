@@ -9,7 +9,7 @@ from . import kv_pb2
 from .shard_map import ShardMap
 
 NO_VIEW = 0
-"""A write's view: the client routed by none, so any node of the shard takes it to the primary."""
+"""A write's view: any replica takes the write to the primary."""
 FIRST_VIEW = 2
 """The least number of a view."""
 
@@ -25,6 +25,8 @@ class Route:
     """The view's number; NO_VIEW = no server has told one."""
     primary_incarnation: int = 0
     """Tells the primary's processes apart; 0 = unknown."""
+    joining: tuple[str, ...] = ()
+    """The replicas that get writes, and answer no reads yet."""
 
     @property
     def has_view(self) -> bool:
@@ -65,7 +67,8 @@ class Routing:
             return
         if view.epoch > self.route(view.shard).view:
             members = tuple(member.node for member in view.members)
-            self._views[view.shard] = Route(view.shard, members, view.epoch, view.members[0].incarnation)
+            joining = tuple(member.node for member in view.joining)
+            self._views[view.shard] = Route(view.shard, members, view.epoch, view.members[0].incarnation, joining)
             self.announce()
 
     def announce(self) -> None:

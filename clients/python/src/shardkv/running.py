@@ -61,8 +61,8 @@ class RunningCall(ABC, Generic[Output]):
         self._deadline = deadline
         self._loop = cluster.loop
         self._attempts: list[Attempt] = []
-        self._failures: dict[str, ReplicaError] = {}
-        """Each node's last error, in the order in which they came."""
+        self._failures: dict[tuple[str, bool], ReplicaError] = {}
+        """Each node's last error, in the order in which they came. One that only tells the deadline hides no other."""
         self._is_looking_for_view = False
         self._is_budget_exhausted = False
         """A retry was due, and was not allowed."""
@@ -125,10 +125,11 @@ class RunningCall(ABC, Generic[Output]):
 
     def _send(
         self, node: str, method: Method, payload: bytes, patience: float, *, view: int = NO_VIEW, incarnation: int = 0
-    ) -> None:
+    ) -> Attempt:
         now = self._loop.time()
         answer = self._cluster.start(node, method, payload, max(0.001, self._deadline - now))
         self._attempts.append(Attempt(node, answer, now, now + patience, view, incarnation))
+        return self._attempts[-1]
 
     async def _wait(self, wait: Wait) -> Done[Output] | None:
         self._look_for_view(wait.looks_for_view)
@@ -141,7 +142,7 @@ class RunningCall(ABC, Generic[Output]):
         ]
         done, _ = await asyncio.wait(waited, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
         for attempt in under_way:
-            if attempt.answer in done and (result := self._ended(attempt)):
+            if attempt.is_under_way and attempt.answer in done and (result := self._ended(attempt)):
                 return result
         return None
 
@@ -159,8 +160,9 @@ class RunningCall(ABC, Generic[Output]):
         except ReplicaError as error:
             self._cluster.failed(attempt.node, error)
             self._follow_route()
-            self._failures.pop(attempt.node, None)
-            self._failures[attempt.node] = error
+            key = attempt.node, error.code is StatusCode.DEADLINE_EXCEEDED
+            self._failures.pop(key, None)
+            self._failures[key] = error
             self._failed(attempt, error)
             return None
         self._cluster.took(attempt.node)
@@ -170,9 +172,9 @@ class RunningCall(ABC, Generic[Output]):
         """`silence` is what is said of the nodes that have yet to answer."""
         if self._cluster.is_closed and not self._may_have_happened:
             return ClientClosedError("the client was closed")
-        failures = self._failures | {attempt.node: silence for attempt in self._under_way}
+        failures = self._failures | {(attempt.node, True): silence for attempt in self._under_way}
         return failure_of(
-            [ReplicaFailure.of(node, error) for node, error in failures.items()],
+            [ReplicaFailure.of(node, error) for (node, _), error in failures.items()],
             is_indeterminate=self._may_have_happened,
             is_budget_exhausted=self._is_budget_exhausted,
         )

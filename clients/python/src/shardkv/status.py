@@ -37,6 +37,7 @@ class Reason(enum.IntEnum):
     NONE = 0
     WRONG_VIEW = 1
     NOT_READY = 2
+    TOO_OLD = 3
     INDETERMINATE = 5
     NOT_HOSTED = 6
     MEMORY_FULL = 8

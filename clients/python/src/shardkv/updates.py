@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 import re
 from collections.abc import Callable
@@ -13,7 +14,6 @@ from .cluster import Cluster
 from .errors import ShardKVError
 from .reads import ReadOne
 from .status import StatusCode
-from .versions import Version
 from .writes import Write, write
 
 Result = TypeVar("Result")
@@ -31,8 +31,7 @@ async def increment(cluster: Cluster, shard: int, key: bytes, amount: int, ttl_m
         value = str(total).encode()
         if not present.was_found:
             return Write(key=key, value=value, ttl_ms=ttl_ms, if_absent=True), total
-        remaining, end = present.ttl_ms_remaining, present.expires_at_ms
-        return Write(key=key, value=value, ttl_ms=remaining, expires_at_ms=end, if_version=_version(present)), total
+        return Write(key=key, value=value, ttl_ms=present.ttl_ms_remaining, if_version=present.version), total
 
     return await _update(cluster, shard, key, deadline, add)
 
@@ -45,7 +44,7 @@ async def compare_and_set(
     def replace(present: kv_pb2.GetResponse) -> tuple[Write | None, bool]:
         if not present.was_found or present.value != expected:
             return None, False
-        return Write(key=key, value=new, ttl_ms=ttl_ms, if_version=_version(present)), True
+        return Write(key=key, value=new, ttl_ms=ttl_ms, if_version=present.version), True
 
     return await _update(cluster, shard, key, deadline, replace)
 
@@ -61,16 +60,17 @@ async def _update(
     wait = 0.001
     while cluster.loop.time() < deadline:
         request = kv_pb2.GetRequest(key=key, with_metadata=True)
-        change, result = decide(await ReadOne(cluster, shard, request, deadline).run())
-        if change is None or await write(cluster, shard, change, deadline):
+        asked_at = cluster.loop.time()
+        present = await ReadOne(cluster, shard, request, deadline).run()
+        if present.ttl_ms_remaining:  # else each update would lengthen the time to live by a round trip
+            elapsed_ms = math.ceil((cluster.loop.time() - asked_at) * 1000)
+            present.ttl_ms_remaining = max(1, present.ttl_ms_remaining - elapsed_ms)
+        change, result = decide(present)
+        if change is None or await write(cluster, shard, change, deadline) is not None:
             return result
         await asyncio.sleep(random.uniform(0, wait))  # those who met here do not meet again
         wait = min(2 * wait, LONGEST_WAIT)
     raise ShardKVError(StatusCode.ABORTED, "others changed the key at every attempt")
-
-
-def _version(present: kv_pb2.GetResponse) -> Version:
-    return Version(present.version_time, present.version_writer)
 
 
 def _number(value: bytes) -> int:

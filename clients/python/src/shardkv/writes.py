@@ -1,22 +1,19 @@
-"""Sets and deletes: each is one request to the primary, which brings it to all replicas."""
+"""Sets and deletes: the client sends the same call again until it is answered."""
 
 from __future__ import annotations
 
 import math
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from . import kv_pb2
 from .arguments import Durability
 from .cluster import Cluster
-from .errors import ShardKVError
 from .frames import Method
 from .replica_errors import ReplicaError, decoded
 from .retries import retry_wait
 from .routing import NO_VIEW
 from .running import NO_ANSWER, Attempt, Done, RunningCall, Wait
 from .status import Reason, StatusCode
-from .versions import NO_VERSION, Version, expiry
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -27,52 +24,63 @@ class Write:
     value: bytes | None = None
     ttl_ms: int = 0
     """0 = never expires."""
-    expires_at_ms: int = 0
-    """The end of the time to live, where it is known more exactly; 0 = it is not."""
     if_absent: bool = False
-    if_version: Version | None = None
+    if_version: int = 0
+    """0 = any."""
     durability: Durability | None = None
     """None = the client's."""
 
-    @property
-    def is_conditional(self) -> bool:
-        return self.if_absent or self.if_version is not None
+    def request(self, default: Durability | None, with_version: bool) -> kv_pb2.SetRequest | kv_pb2.DeleteRequest:
+        """Without a view and a call id."""
+        durability = (self.durability or default or "of_server").upper()
+        if self.value is None:
+            return kv_pb2.DeleteRequest(key=self.key, if_version=self.if_version, durability=durability)
+        return kv_pb2.SetRequest(
+            key=self.key,
+            value=self.value,
+            ttl_ms=self.ttl_ms,
+            if_absent=self.if_absent,
+            if_version=self.if_version,
+            with_version=with_version,
+            durability=durability,
+        )
 
-    @property
-    def method(self) -> Method:
-        return Method.DELETE if self.value is None else Method.SET
 
+class RunningWrite(RunningCall[int | None]):
+    """Sends a call to the primary. While the primary does not answer, it looks for a newer view. If there is none, it
+    also sends the call through another member.
 
-class _Refusal(NamedTuple):
-    """What was in place of the write."""
-
-    view: int
-    current: Version
-
-
-class RunningWrite(RunningCall[Version | None]):
-    """Every attempt carries the same stamp, so that the server recognises what it has executed. The write is stamped
-    anew only when the old stamp certainly failed (R4). While the primary does not answer, a newer view is looked for,
-    and the write goes to the primary of that one.
-
-    The result is the write's version; None = the condition did not hold, and nothing has changed.
+    The result is the version of a Set, or else 0; None = the condition did not hold, and nothing has changed.
     """
+
+    _asks_for_version = True
 
     def __init__(self, cluster: Cluster, shard: int, write: Write, deadline: float) -> None:
         super().__init__(cluster, shard, deadline)
-        self._write = write
-        self._began = self._loop.time()
-        self._view_end = self._began + min(cluster.options.attempt_timeout, (deadline - self._began) / 2)
-        """As long a write waits for the first view of its shard."""
-        self._version = cluster.clock.stamp(write.if_version or NO_VERSION, is_conditional=write.is_conditional)
-        self._expires_at_ms = write.expires_at_ms or expiry(write.ttl_ms, cluster.clock.now_ms())
+        now = self._loop.time()
+        self._patience = min(cluster.options.attempt_timeout, (deadline - now) / 3)
+        self._view_end = now + self._patience
+        """Until then a write waits for the first view of its shard."""
+        self._request = write.request(cluster.options.durability, self._asks_for_version)
+        self._series = cluster.series[shard]
+        self._method = Method.DELETE if write.value is None else Method.SET
         self._is_in_doubt = False
         """An attempt ended without a clear answer: the write may have happened."""
-        self._refusal: _Refusal | None = None
+        self._direct: list[Attempt] = []
+        """The attempts at primaries."""
         self._retry_at = 0.0
         self._retries = 0
         self._last_error: ReplicaError | None = None
         """Says whether the next retry takes from the budget."""
+        self._detour_at = math.inf
+        """When the call goes through another member."""
+
+    async def run(self) -> int | None:
+        self._request.call.CopyFrom(self._series.begin())
+        try:
+            return await super().run()
+        finally:
+            self._series.end(self._request.call)
 
     @property
     def _may_have_happened(self) -> bool:
@@ -83,123 +91,146 @@ class RunningWrite(RunningCall[Version | None]):
         if not self._route.has_view and now < self._view_end:
             return Wait(self._view_end, looks_for_view=True)
         node, incarnation = self._target()
-        asked = [each for each in self._attempts if each.node == node and each.incarnation in (0, incarnation)]
-        if waiting := [each for each in asked if each.is_under_way]:
-            return Wait(looks_for_view=waiting[-1].patience_end == math.inf)
-        if asked:
-            if now < self._retry_at:
-                return Wait(self._retry_at, looks_for_view=True)
-            if wait := self._pay_for_retry(now):
-                return wait
-        patience = self._cluster.options.attempt_timeout
-        view = self._route.view
-        self._send(node, self._write.method, self._payload(now), patience, view=view, incarnation=incarnation)
-        return None
+        asked = [each for each in self._direct if each.node == node and each.incarnation in (0, incarnation)]
+        if not asked:
+            self._ask(node, incarnation)
+            is_unreachable = not self._direct[-1].answer.has_left and not self._cluster.health.well([node])
+            self._detour_at = now if is_unreachable else math.inf
+            return None
+        last = asked[-1]
+        if last.is_under_way:
+            is_silent = last.patience_end == math.inf
+            wait = Wait(looks_for_view=is_silent)
+        elif now < self._retry_at or not self._pay_for_retry(now):
+            is_silent = self._last_error is not None and self._last_error.is_silence
+            wait = Wait(self._retry_at, looks_for_view=True)
+        else:
+            self._ask(node, incarnation)
+            return None
+        if is_silent:
+            self._detour_at = min(self._detour_at, now + self._patience)
+        if now >= self._detour_at:
+            self._detour(now, is_free=not last.answer.has_left)
+        return wait._replace(until=min(wait.until, self._detour_at))
 
     def _target(self) -> tuple[str, int]:
         """The primary and its incarnation. If no node tells a view, each in turn: any takes a write to the primary."""
         if self._route.has_view:
             return self._route.members[0], self._route.primary_incarnation
         nodes = [*self._route.members, *self._cluster.others(self._route)]
-        return nodes[(len(self._attempts) - len(self._under_way)) % len(nodes)], 0
+        return nodes[sum(not each.is_under_way for each in self._direct) % len(nodes)], 0
 
-    def _pay_for_retry(self, now: float) -> Wait | None:
+    def _ask(self, node: str, incarnation: int) -> None:
+        view = self._route.view
+        payload = self._payload(view)
+        self._direct.append(self._send(node, self._method, payload, self._patience, view=view, incarnation=incarnation))
+
+    def _detour(self, now: float, *, is_free: bool) -> None:
+        """Another member may reach the primary. That is a retry if the primary may have the call already."""
+        self._detour_at = now + self._patience
+        busy = {attempt.node for attempt in self._under_way}
+        members = self._cluster.health.order(node for node in self._route.members[1:] if node not in busy)
+        if members and (is_free or self._cluster.budget.withdraw()):
+            self._send(members[0], self._method, self._payload(NO_VIEW), self._patience)
+
+    def _pay_for_retry(self, now: float) -> bool:
         """Another attempt at the same primary adds load, if it may have executed the last one, or is overloaded."""
         error = self._last_error
         if error is None or error.is_redirect or error.is_unsent or self._cluster.budget.withdraw():
-            return None
+            return True
         self._is_budget_exhausted = True
         if error.reason is Reason.OVERLOADED:
             raise self._failure(NO_ANSWER)
         # The shard may soon have another primary, which costs nothing.
         self._retry_at = now + retry_wait(None, self._retries)
-        return Wait(self._retry_at, looks_for_view=True)
+        return False
 
-    def _payload(self, now: float) -> bytes:
-        write, version = self._write, self._version
-        condition = write.if_version or NO_VERSION
-        elapsed_ms = int((now - self._began) * 1000)
-        in_doubt_ms = max(1, elapsed_ms) if self._may_have_happened else 0
-        durability = (write.durability or self._cluster.options.durability or "of_server").upper()
-        if write.value is None:
-            return kv_pb2.DeleteRequest(
-                key=write.key,
-                view=self._route.view,
-                version_time=version.time,
-                version_writer=version.writer,
-                if_version_time=condition.time,
-                if_version_writer=condition.writer,
-                durability=durability,
-                in_doubt_ms=in_doubt_ms,
-            ).SerializeToString()
-        return kv_pb2.SetRequest(
-            key=write.key,
-            value=write.value,
-            ttl_ms=max(1, write.ttl_ms - elapsed_ms) if write.ttl_ms else 0,
-            view=self._route.view,
-            version_time=version.time,
-            version_writer=version.writer,
-            expires_at_ms=self._expires_at_ms,
-            if_absent=write.if_absent,
-            if_version_time=condition.time,
-            if_version_writer=condition.writer,
-            durability=durability,
-            in_doubt_ms=in_doubt_ms,
-        ).SerializeToString()
+    def _payload(self, view: int) -> bytes:
+        self._request.view = view
+        return self._request.SerializeToString()
 
-    def _answered(self, attempt: Attempt, payload: bytes) -> Done[Version | None] | None:
-        response: kv_pb2.SetResponse | kv_pb2.DeleteResponse
+    def _answered(self, attempt: Attempt, payload: bytes) -> Done[int | None] | None:
         try:
-            if self._write.value is None:
-                response = decoded(kv_pb2.DeleteResponse, payload)
-            else:
-                response = decoded(kv_pb2.SetResponse, payload)
+            response = decoded(kv_pb2.SetResponse, payload)  # a DeleteResponse has the same fields
         except ReplicaError:
             self._is_in_doubt = True
             raise
-        self._last_error = None
-        self._retry_at = 0.0
-        current = Version(response.current_version_time, response.current_version_writer)
-        if response.condition_failed:
-            if self._may_have_happened:  # an earlier attempt may have changed what this one found
-                raise self._doubt()
-            return Done(None)
-        return Done(self._version) if current == NO_VERSION else self._refused(_Refusal(attempt.view, current))
-
-    def _refused(self, refusal: _Refusal) -> Done[Version | None] | None:
-        """A greater version was in place. It wins, unless the write is stamped above it."""
-        before, self._refusal = self._refusal, refusal
-        is_same_view = before is not None and before.view == refusal.view
-        depends = self._write.is_conditional or refusal.current.is_conditional
-        if before and is_same_view and refusal.view != NO_VIEW and refusal.current > before.current and not depends:
-            # It came to the primary after this call began, and did not depend on what it replaced: this write was
-            # overwritten at once.
-            return Done(self._version)
-        if not self._may_have_happened:
-            self._version = self._cluster.clock.stamp(refusal.current, is_conditional=self._write.is_conditional)
-            if self._version <= refusal.current:
-                message = "the key has a version of the year 2200 or later, which no write can replace"
-                raise ShardKVError(StatusCode.OUT_OF_RANGE, message)
-        elif is_same_view or self._write.is_conditional:
-            raise self._doubt()
-        return None
-
-    def _doubt(self) -> ShardKVError:
-        self._is_in_doubt = True
-        return self._failure(NO_ANSWER)
+        return Done(None if response.condition_failed else response.version)
 
     def _failed(self, attempt: Attempt, error: ReplicaError) -> None:
-        self._is_in_doubt |= error.may_have_executed
+        self._is_in_doubt |= error.may_have_executed or error.code is StatusCode.UNKNOWN
         may_pass = error.is_transient or error.may_have_executed or error.code is StatusCode.UNAVAILABLE
-        if error.ends_call or not may_pass:
+        if error.reason is Reason.TOO_OLD:
+            self._begin_anew(error)
+        elif error.ends_call or error.code is StatusCode.UNKNOWN or not may_pass:
             raise self._failure(error)
-        self._last_error = error
+        retry_at = self._loop.time() + retry_wait(error, self._retries)
+        if attempt not in self._direct:
+            self._detour_at = max(self._detour_at, retry_at)
+            return
+        self._last_error = None if error.reason is Reason.TOO_OLD else error
+        if not error.is_silence:
+            self._detour_at = math.inf
         self._retry_at = 0.0
         if not (error.is_redirect and self._route.has_view and self._route.view != attempt.view):
-            self._retry_at = self._loop.time() + retry_wait(error, self._retries)
+            self._retry_at = retry_at
             self._retries += 1
 
+    def _begin_anew(self, error: ReplicaError) -> None:
+        """The shard refuses the call's id. A new one is safe only if no other copy of the call can exist."""
+        self._series.adjust(error.server_time_ms, error.call_floor_ms)
+        if self._may_have_happened:
+            raise self._failure(NO_ANSWER)
+        for attempt in self._under_way:  # they wait for their connections
+            attempt.answer.cancel()
+            attempt.is_under_way = False
+        self._series.end(self._request.call)
+        self._request.call.CopyFrom(self._series.begin())
 
-async def write(cluster: Cluster, shard: int, request: Write, deadline: float) -> Version | None:
+
+class ReplicatedSet(RunningWrite):
+    """Sends the first attempt to all replicas at once. Unless all take it, the call goes on as an ordinary Set."""
+
+    _asks_for_version = False
+
+    def __init__(self, cluster: Cluster, shard: int, write: Write, deadline: float) -> None:
+        super().__init__(cluster, shard, write, deadline)
+        self._copies: list[Attempt] = []
+        self._taken = 0
+        self._copies_end = 0.0
+        """Until then the call waits for its copies alone."""
+
+    def _step(self) -> Wait | None:
+        now = self._loop.time()
+        replicas = [*self._route.members, *self._route.joining]
+        if not self._attempts and self._route.has_view and self._cluster.health.well(replicas) == replicas:
+            payload = self._payload(self._route.view)
+            self._copies = [self._send(node, Method.REPLICATE_SET, payload, self._patience) for node in replicas]
+            self._copies_end = now + self._patience / 5
+        return Wait(self._copies_end) if now < self._copies_end else super()._step()
+
+    def _answered(self, attempt: Attempt, payload: bytes) -> Done[int | None] | None:
+        if attempt not in self._copies:
+            return super()._answered(attempt, payload)
+        self._is_in_doubt = True
+        if decoded(kv_pb2.ReplicateSetResponse, payload).taken:
+            self._taken += 1
+        else:
+            self._copies_end = 0.0
+        return Done(0) if self._taken == len(self._copies) else None
+
+    def _failed(self, attempt: Attempt, error: ReplicaError) -> None:
+        if attempt not in self._copies:
+            super()._failed(attempt, error)
+            return
+        self._is_in_doubt |= attempt.answer.has_left
+        self._copies_end = 0.0
+
+
+async def write(cluster: Cluster, shard: int, change: Write, deadline: float) -> int | None:
     """See RunningWrite. Raises ShardKVError."""
-    return await RunningWrite(cluster, shard, request, deadline).run()
+    options = cluster.options
+    is_plain = change.value is not None and not change.if_absent and not change.if_version
+    if options.replicate and is_plain and (change.durability or options.durability) != "durable":
+        return await ReplicatedSet(cluster, shard, change, deadline).run()
+    return await RunningWrite(cluster, shard, change, deadline).run()

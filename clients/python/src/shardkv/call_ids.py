@@ -1,0 +1,49 @@
+"""Call ids, by which a write takes effect once however often it is sent."""
+
+from __future__ import annotations
+
+import secrets
+import time
+from collections import OrderedDict
+from collections.abc import Callable
+
+from . import kv_pb2
+
+
+def new_client_number() -> int:
+    """Random, and not 0."""
+    return secrets.randbelow(2**64 - 1) + 1
+
+
+class CallSeries:
+    """Gives the ids of one client's calls to one shard."""
+
+    def __init__(self, client: int, wall: Callable[[], float] = time.time) -> None:
+        self._client = client
+        self._wall = wall
+        self._number = 0
+        self._open: OrderedDict[int, None] = OrderedDict()
+        self._offset_ms = 0
+        """How far the shard's clock is ahead of the client's."""
+        self._floor_ms = 0
+
+    def begin(self) -> kv_pb2.CallId:
+        """Opens a call. `end` must follow, whatever becomes of it."""
+        self._number += 1
+        self._open[self._number] = None
+        began_ms = max(self._now_ms() + self._offset_ms, self._floor_ms + 1) % 2**64
+        first_open = next(iter(self._open))
+        return kv_pb2.CallId(client=self._client, number=self._number, first_open=first_open, began_ms=began_ms)
+
+    def end(self, call: kv_pb2.CallId) -> None:
+        """The client will not send this call again."""
+        self._open.pop(call.number, None)
+
+    def adjust(self, server_time_ms: int, floor_ms: int) -> None:
+        """Takes in the times of a refusal with the reason TOO_OLD, so that the shard accepts the next call."""
+        if server_time_ms:
+            self._offset_ms = server_time_ms - self._now_ms()
+        self._floor_ms = floor_ms
+
+    def _now_ms(self) -> int:
+        return int(self._wall() * 1000)

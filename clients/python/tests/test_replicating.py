@@ -1,0 +1,56 @@
+"""The replicating client: a plain Set goes to all replicas at once."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from fakes import Answer, FakeCluster, Refusal, always, patient, then_store
+
+from shardkv import Client, IndeterminateWriteError, Reason, StatusCode
+from shardkv.frames import Method
+
+REPLICATING = patient(replicate=True)
+DECLINED = b""
+
+
+async def test_a_set_is_done_when_all_replicas_have_taken_it(cluster: FakeCluster) -> None:
+    def set_and_get() -> tuple[int | None, bytes | None]:
+        with Client(cluster.path, options=REPLICATING) as client:
+            return client.set("key", "value"), client.get("key")
+
+    async with cluster:
+        cluster.write_map(["n1", "n2"], nodes=["n1", "n2"])
+        view = cluster.serve("n1", "n2", joining=["n3"])
+        assert await asyncio.to_thread(set_and_get) == (0, b"value")
+    first, *others = copies = cluster.requests(Method.REPLICATE_SET)
+    assert [copy.node for copy in copies] == ["n1", "n2", "n3"] and not cluster.requests(Method.SET)
+    assert all(other.message == first.message for other in others)
+    assert first.message.view == view.epoch and not first.message.with_version
+
+
+@pytest.mark.parametrize("answer", [DECLINED, Refusal(StatusCode.PERMISSION_DENIED), None])
+async def test_otherwise_the_same_call_goes_to_the_primary(cluster: FakeCluster, answer: Answer) -> None:
+    async with cluster, cluster.client(options=patient(replicate=True, attempt_timeout=2)) as client:
+        cluster["n3"].script = always(answer)
+        assert await client.set("key", "value") == 0
+    (ordinary,) = cluster.requests(Method.SET)
+    assert ordinary.node == "n1"
+    assert {copy.call for copy in cluster.requests(Method.REPLICATE_SET)} == {ordinary.call}
+
+
+async def test_a_replicated_call_never_gets_a_new_id(cluster: FakeCluster) -> None:
+    async with cluster, cluster.client(options=REPLICATING) as client:
+        then_store(cluster["n1"], DECLINED, Refusal(StatusCode.FAILED_PRECONDITION, Reason.TOO_OLD))
+        with pytest.raises(IndeterminateWriteError):
+            await client.set("key", "value")
+    assert len(cluster.requests(Method.SET)) == 1
+
+
+async def test_other_writes_go_to_the_primary_alone(cluster: FakeCluster) -> None:
+    async with cluster, cluster.client(options=REPLICATING) as client:
+        version = await client.set_if_absent("key", "a")
+        assert version and await client.set("key", "b", if_version=version)
+        assert await client.set("key", "c", durability="durable")
+        assert await client.delete("key")
+    assert not cluster.requests(Method.REPLICATE_SET)
