@@ -12,7 +12,7 @@ enum { FRAME_HELLO = 1, FRAME_REQUEST = 2, FRAME_RESPONSE = 3, FRAME_CANCEL = 4,
 /* On a PING: this is the answer to one. */
 enum { FRAME_FLAG_ACKNOWLEDGEMENT = 1 };
 
-static const uint8_t frame_preface[8] = {'S', 'h', 'a', 'r', 'd', 'K', 'V', 1};
+static const uint8_t frame_preface[8] = {'S', 'h', 'a', 'r', 'd', 'K', 'V', 2};
 
 typedef struct {
     uint32_t length;

@@ -83,6 +83,7 @@ static shardkv_reason known_reason(unsigned number) {
     switch (number) {
     case SHARDKV_REASON_WRONG_VIEW:
     case SHARDKV_REASON_NOT_READY:
+    case SHARDKV_REASON_TOO_OLD:
     case SHARDKV_REASON_INDETERMINATE:
     case SHARDKV_REASON_NOT_HOSTED:
     case SHARDKV_REASON_MEMORY_FULL:

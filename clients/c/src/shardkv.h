@@ -58,6 +58,8 @@ typedef enum {
     SHARDKV_REASON_NONE = 0,
     SHARDKV_REASON_WRONG_VIEW = 1,
     SHARDKV_REASON_NOT_READY = 2,
+    /* The shard does not accept the write's call id. The status's details have its clock and its floor. */
+    SHARDKV_REASON_TOO_OLD = 3,
     /* The call failed after its request began to leave, so it may have been executed. Made by this library, and by servers
      * for a write whose outcome they can't find out. */
     SHARDKV_REASON_INDETERMINATE = 5,

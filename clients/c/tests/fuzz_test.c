@@ -23,7 +23,7 @@ static buffer honest_stream(void) {
     Kv__GetShardContentsResponse__GetShardValue *records[] = {&record, &record, &record};
     record.key = record.value = (ProtobufCBinaryData){.len = 5, .data = (uint8_t *)"bytes"};
     record.ttl_ms_remaining = 100000;
-    record.kind = KV__RECORD_KIND__EXPIRED;
+    record.version = 7;
     Kv__GetShardContentsResponse contents = KV__GET_SHARD_CONTENTS_RESPONSE__INIT;
     contents.n_values = 3;
     contents.values = records;

@@ -76,12 +76,30 @@ static void the_server_explains_what_it_refuses(void) {
     outcome negative = set_now(get_request("k").key, get_request("v").key, -1);
     CHECK(has_failed(&negative, SHARDKV_INVALID_ARGUMENT, SHARDKV_REASON_NONE));
     const Kv__Hello *hello = shardkv_hello(connection);
-    CHECK(hello != NULL && strcmp(hello->node, "n1") == 0 && hello->protocol_version == 1);
+    CHECK(hello != NULL && strcmp(hello->node, "n1") == 0 && hello->protocol_version == 2);
     Kv__SetRequest request = KV__SET_REQUEST__INIT;
     request.value = (ProtobufCBinaryData){.len = hello->max_payload_bytes, .data = calloc(hello->max_payload_bytes, 1)};
     outcome too_large = set_now(get_request("k").key, request.value, 0);
     free(request.value.data);
     CHECK(has_failed(&too_large, SHARDKV_RESOURCE_EXHAUSTED, SHARDKV_REASON_TOO_LARGE));
+}
+
+static void a_call_takes_effect_once(void) {
+    Kv__CallId call_id = KV__CALL_ID__INIT;
+    call_id.client = 7;
+    call_id.began_ms = shardkv_hello(connection)->server_time_ms;
+    Kv__SetRequest request = KV__SET_REQUEST__INIT;
+    request.key = request.value = get_request("once").key;
+    request.call = &call_id;
+    for (int attempt = 0; attempt < 2; attempt++) {
+        outcome set = {.source = shardkv_last_status(connection)};
+        kv__kv__set(shardkv_service(connection), &request, (Kv__SetResponse_Closure)record, &set);
+        shardkv_wait(connection);
+        outcome get = get_now(request.key);
+        CHECK(set.has_response && get.has_response && get.was_found == (attempt == 0));
+        outcome_free(&get);
+        CHECK(delete_now(request.key).has_response);
+    }
 }
 
 static void many_calls_share_the_connection(void) {
@@ -165,7 +183,9 @@ static buffer honest_requests(void) {
     Kv__SetRequest set = KV__SET_REQUEST__INIT;
     set.key = set.value = get.key;
     set.ttl_ms = 100;
-    set.version_time = set.version_writer = 7;
+    Kv__CallId call_id = KV__CALL_ID__INIT;
+    call_id.client = call_id.number = call_id.began_ms = 7;
+    set.call = &call_id;
     Kv__DeleteRequest delete = KV__DELETE_REQUEST__INIT;
     delete.key = get.key;
     Kv__GetShardContentsRequest contents = KV__GET_SHARD_CONTENTS_REQUEST__INIT;
@@ -280,6 +300,7 @@ int main(int count, char **arguments) {
     connect_to_server();
     RUN(values_of_any_size_and_bytes_come_back);
     RUN(the_server_explains_what_it_refuses);
+    RUN(a_call_takes_effect_once);
     RUN(many_calls_share_the_connection);
     RUN(contents_come_in_pages);
     RUN(hostile_clients_do_no_harm);

@@ -68,7 +68,7 @@ void append_message(buffer *self, frame_header header, const void *message) {
 
 void append_hello(buffer *self, uint32_t max_payload) {
     Kv__Hello hello = KV__HELLO__INIT;
-    hello.protocol_version = 1;
+    hello.protocol_version = 2;
     hello.max_payload_bytes = max_payload;
     hello.node = "n1";
     append_message(self, (frame_header){.type = FRAME_HELLO}, &hello);

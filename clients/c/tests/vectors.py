@@ -27,7 +27,7 @@ def read_types():
     """The types of the fields of each message of kv.proto."""
     types, open_messages = {}, []
     for line in (directory / "kv.proto").read_text().splitlines():
-        if message := re.match(r"\s*message (\w+) \{(\}?)", line):
+        if message := re.match(r"\s*(?:message|enum) (\w+) \{(\}?)", line):
             types[message[1]] = {}
             open_messages += [] if message[2] else [message[1]]
         elif re.match(r"\s*\}", line) and open_messages:
