@@ -79,6 +79,7 @@ static bool describe_value(buffer *out, const ProtobufCFieldDescriptor *field, c
         return chosen != 0;
     }
     case PROTOBUF_C_TYPE_INT64: snprintf(number, sizeof(number), "%lld", (long long)*(const int64_t *)value); break;
+    case PROTOBUF_C_TYPE_UINT64:
     case PROTOBUF_C_TYPE_FIXED64:
         snprintf(number, sizeof(number), "%llu", (unsigned long long)*(const uint64_t *)value);
         break;
