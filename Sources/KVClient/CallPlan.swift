@@ -1,4 +1,3 @@
-package import KVCore
 package import KVWire
 
 /// The strategy of one kind of call: decides which node to ask, when, and what an answer means. No I/O and no clock of
@@ -12,9 +11,6 @@ package protocol CallPlan: Sendable {
 
     /// Milliseconds, as `CallContext.now`.
     var deadline: UInt64 { get }
-    /// Of several writes that wait for a newer view, the one with the lowest stamp goes on first; so it is not in place
-    /// of none.
-    var version: Version { get }
 
     /// What to do now.
     mutating func next(_ context: CallContext) -> CallStep<Request, Output>
@@ -23,17 +19,26 @@ package protocol CallPlan: Sendable {
     /// - Parameter number: its place among all that `next` said to send, from 0.
     mutating func ended(_ number: Int, _ result: Result<Request.Response, RPCError>, _ context: CallContext)
 
+    /// An `offer` has ended; its number counts as that of a request.
+    mutating func offerEnded(_ number: Int, isTaken: Bool)
+
+    /// The call is over, whatever its outcome. Nothing else is called afterwards.
+    mutating func close()
+
     /// What the caller is told if the call ends now, because of `error`.
     func failure(_ error: RPCError) -> CallFailure
 }
 
 extension CallPlan {
-    package var version: Version { .none }
+    package func offerEnded(_ number: Int, isTaken: Bool) {}
+    package func close() {}
 }
 
 package enum CallStep<Request: Sendable, Output: Sendable>: Sendable {
     /// Send this, then ask for the next step.
     case ask(node: String, Request)
+    /// The same for a Set that the client replicates.
+    case offer(node: String, ReplicateSetRequest)
     /// There is nothing to do until then; nil = until a request ends.
     /// - Parameter looksForView: a newer view of the shard would help.
     case wait(until: UInt64?, looksForView: Bool = false)
@@ -49,20 +54,16 @@ package struct CallContext {
     package var random: RandomSource
     /// Takes one from the budget for retries, if it has one.
     package var mayRetry: () -> Bool
-    /// A new stamp for a write, above the given one.
-    package var stamp: (_ version: Version, _ isConditional: Bool) -> Version
 
     package init(
         now: UInt64,
         route: Route,
         random: RandomSource = .greatest,
-        mayRetry: @escaping () -> Bool = { true },
-        stamp: @escaping (_ version: Version, _ isConditional: Bool) -> Version = { version, _ in version }
+        mayRetry: @escaping () -> Bool = { true }
     ) {
         self.now = now
         self.route = route
         self.random = random
         self.mayRetry = mayRetry
-        self.stamp = stamp
     }
 }

@@ -2,7 +2,7 @@
 package protocol ClientTime: Sendable {
     /// Microseconds of a clock that never goes back; its zero means nothing. For latencies, deadlines and waits.
     var monotonicMicroseconds: UInt64 { get }
-    /// Milliseconds since 1970, as far as this machine knows. For stamps.
+    /// Milliseconds since 1970, as far as this machine knows. For call ids.
     var wallMilliseconds: UInt64 { get }
     /// Calls `body` once, no sooner than after so many milliseconds, and never before this returns.
     /// - Returns: what cancels it; it does nothing once `body` was called.

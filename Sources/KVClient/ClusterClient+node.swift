@@ -22,6 +22,18 @@ extension ClusterClient {
         }
     }
 
+    /// Asks a shard's primary, and then its other members, until one answers. The request must be safe to repeat.
+    package func send<Request: RequestMessage>(
+        _ request: Request,
+        toShard shard: Int,
+        timeoutMilliseconds: UInt64
+    ) async throws(CallFailure) -> Request.Response {
+        retryBudget.count()
+        let deadline = saturatingSum(time.monotonicMilliseconds, timeoutMilliseconds)
+        let plan = ReadPlan(request, deadline: deadline, attemptMilliseconds: attemptMilliseconds)
+        return try await end(of: RunningCall(plan, client: self) { self.routing.withLock { $0.route(of: shard) } })
+    }
+
     /// The map in force, fetched if there is none yet.
     package func fetchedMap(timeoutMilliseconds: UInt64) async throws(CallFailure) -> ShardMap {
         if shardMap == nil {

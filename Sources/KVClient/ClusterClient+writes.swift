@@ -1,10 +1,11 @@
 internal import KVCore
-internal import KVWire
+package import KVWire
+internal import Synchronization
 
 extension ClusterClient {
     /// Brings a Set or a Delete to all replicas of its key.
     /// - Parameters:
-    ///   - request: not stamped; what is left of the time to live is counted from now on.
+    ///   - request: without a call id.
     ///   - completion: is called once, on any thread, perhaps before this returns.
     /// - Returns: what cancels the call.
     @discardableResult
@@ -14,8 +15,7 @@ extension ClusterClient {
         _ completion: @escaping @Sendable (Result<WriteOutcome, CallFailure>) -> Void
     ) -> @Sendable () -> Void {
         do throws(CallFailure) {
-            let request = try prepared(request)
-            _ = try route(of: request.key)
+            _ = try admit(request)
             let call = call(request, timeoutMilliseconds, began: time.monotonicMilliseconds)
             call.start(completion)
             return call.cancel
@@ -30,11 +30,12 @@ extension ClusterClient {
         _ request: Request,
         timeoutMilliseconds: UInt64
     ) async throws(CallFailure) -> WriteOutcome {
-        var request = try prepared(request)
         let now = time.monotonicMicroseconds
-        guard let route = try route(of: request.key) else {
+        guard let route = try admit(request), !replicates(request), timeoutMilliseconds > 0 else {
             return try await end(of: call(request, timeoutMilliseconds, began: now / 1000))
         }
+        var request = request
+        request.call = calls.begin(route.shard)
         request.view = route.view
         let sent = SentRequest(Request.method, to: route.nodes[0], at: now)
         began(sent)
@@ -46,14 +47,10 @@ extension ClusterClient {
                 timeoutMilliseconds: UInt32(clamping: timeoutMilliseconds),
                 patienceMilliseconds: UInt32(clamping: attemptMilliseconds)
             ) {
-            case .answered(let response) where response.current.isNone && !response.isConditionFailed:
-                answered(sent)
-                return .written(request.version)
             case .answered(let response):
-                follow = { completion in
-                    completion(.success(response))
-                    return {}
-                }
+                answered(sent)
+                calls.end(request.call, route.shard)
+                return WriteOutcome(response)
             case .late(let late): follow = late
             }
         } catch {
@@ -70,22 +67,23 @@ extension ClusterClient {
         return try await end(of: call(request, timeoutMilliseconds, began: now / 1000, opening))
     }
 
-    /// Stamped, and with a deadline if it has a time to live.
-    private func prepared<Request: MutationRequest>(_ request: Request) throws(CallFailure) -> Request {
+    /// Checks and counts a new write.
+    /// - Returns: its route; nil = there is no shard map yet.
+    private func admit(_ request: some MutationRequest) throws(CallFailure) -> Route? {
         try Self.check(key: request.key)
-        if request.ttlMilliseconds < 0 {
-            throw CallFailure(.invalidArgument, "negative TTL: \(request.ttlMilliseconds) ms; 0 = never expires")
-        }
         retryBudget.count()
-        let wallMilliseconds = time.wallMilliseconds
-        var request = request
-        request.version = clock.stamp(
-            above: request.condition.version,
-            wallMilliseconds: wallMilliseconds,
-            isConditional: !request.condition.isNone
-        )
-        request.setDeadline(now: wallMilliseconds)
-        return request
+        guard let route = try route(of: request.key) else { return nil }
+        if !route.hasView, replicates(request) {
+            refreshView(of: route.shard, from: route.nodes[Int(route.nextTurn() % UInt64(route.nodes.count))].name)
+        }
+        return route
+    }
+
+    /// Whether the request goes to all replicas at once: only the primary can judge a condition, tell a version, or
+    /// wait for the disks.
+    private func replicates(_ request: some MutationRequest) -> Bool {
+        guard replicatesSets, let set = request as? SetRequest else { return false }
+        return set.condition.isNone && !set.withVersion && set.durability != .durable
     }
 
     /// - Parameter began: in milliseconds.
@@ -97,10 +95,14 @@ extension ClusterClient {
     ) -> RunningCall<WritePlan<Request>, Sender, Time> {
         let plan = WritePlan(
             request,
-            began: began,
+            calls: calls,
+            replicates: replicates(request),
             deadline: saturatingSum(began, timeoutMilliseconds),
             attemptMilliseconds: attemptMilliseconds
         )
+        #if ABLATIONS
+            .without(ablations.withLock { $0 })
+        #endif
         let key = request.key
         return RunningCall(plan, client: self, opening: opening) { () throws(CallFailure) in
             try self.route(of: key)

@@ -1,4 +1,3 @@
-internal import KVCore
 package import KVSharding
 package import KVWire
 internal import Synchronization
@@ -13,7 +12,8 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     package let time: Time
     package let nodes: NodeTable
     package let retryBudget: SharedRetryBudget
-    let clock: VersionClock
+    let calls: CallIDs
+    let replicatesSets: Bool
     let balancer: any Balancer
     let attemptMilliseconds: UInt64
     let random: RandomSource
@@ -22,6 +22,9 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     let viewSearch = ViewSearch()
     let mapFetch: MapFetch
     let observer: (any ClientObserver)?
+    #if ABLATIONS
+        let ablations = Mutex<Set<ClientAblation>>([])
+    #endif
 
     /// - Parameters:
     ///   - map: nil = to be fetched from one of the `seeds`, when it is first needed.
@@ -31,6 +34,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     ///   - attemptMilliseconds: how long a call waits for one node before it looks for another one.
     ///   - hedgeMilliseconds: the longest that a hedged read waits before it asks a second replica.
     ///   - limitsRetries: false = without the budget, to show what it is for.
+    ///   - replicatesSets: send a Set to all replicas at once, where the protocol allows it (S10).
     ///   - observer: is told what happens.
     package init(
         map: ShardMap?,
@@ -44,6 +48,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
         hedgeMilliseconds: UInt64 = 50,
         random: RandomSource = .system,
         limitsRetries: Bool = true,
+        replicatesSets: Bool = false,
         observer: (any ClientObserver)? = nil
     ) {
         self.nodes = nodes
@@ -53,7 +58,8 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
         hedging = Hedging(longestMilliseconds: hedgeMilliseconds)
         routing = Mutex(Routing(map, epoch: epoch, nodes: nodes, random: random))
         mapFetch = MapFetch(seeds: seeds)
-        clock = VersionClock(writer: random.next())
+        calls = CallIDs(time: time, random: random)
+        self.replicatesSets = replicatesSets
         self.sender = sender
         self.time = time
         self.balancer = balancer
@@ -96,13 +102,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
 
     /// - Parameter now: in milliseconds.
     func context(_ route: Route, now: UInt64) -> CallContext {
-        CallContext(
-            now: now,
-            route: route,
-            random: random,
-            mayRetry: mayRetry,
-            stamp: { self.clock.stamp(above: $0, wallMilliseconds: self.time.wallMilliseconds, isConditional: $1) }
-        )
+        CallContext(now: now, route: route, random: random, mayRetry: mayRetry)
     }
 
     /// Takes one request beyond those that callers asked for.

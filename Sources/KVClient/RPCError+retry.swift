@@ -19,7 +19,7 @@ extension RPCError {
     }
 
     /// The node said that it will pass.
-    var isTransient: Bool {
+    package var isTransient: Bool {
         isRedirect || reason == .draining || reason == .overloaded || retryAfterMilliseconds > 0
     }
 

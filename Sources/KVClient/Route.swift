@@ -7,6 +7,8 @@ package final class Route: Sendable {
     package let shard: Int
     /// Those that answer for the shard, the primary first; empty = none.
     package let nodes: [NodeState]
+    /// The view's replicas that still copy the shard.
+    let joining: [String]
     /// The view's number; `View.Number.unknown` = no server has told a view.
     package let view: UInt64
     /// Tells the primary's processes apart; 0 = unknown.
@@ -19,6 +21,7 @@ package final class Route: Sendable {
     package init(
         shard: Int,
         nodes: [NodeState],
+        joining: [String] = [],
         view: UInt64 = View.Number.unknown,
         primaryIncarnation: UInt64 = 0,
         everyone: [String] = [],
@@ -26,6 +29,7 @@ package final class Route: Sendable {
     ) {
         self.shard = shard
         self.nodes = nodes
+        self.joining = joining
         self.view = view
         self.primaryIncarnation = primaryIncarnation
         self.everyone = everyone

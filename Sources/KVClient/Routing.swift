@@ -44,6 +44,7 @@ package struct Routing: Sendable {
         let route = Route(
             shard: shard,
             nodes: members.map { nodes.state(of: $0) },
+            joining: view?.joining.map(\.node) ?? [],
             view: view?.number ?? View.Number.unknown,
             primaryIncarnation: view?.members.first?.incarnation ?? 0,
             everyone: nodeNames,
@@ -56,8 +57,8 @@ package struct Routing: Sendable {
     /// The newest view of a shard that a server told; nil = none did.
     package func view(of shard: Int) -> View? { views[shard] }
 
-    /// Every member of a view, with its address.
-    package var viewMembers: [View.Member] { views.values.flatMap(\.members) }
+    /// Every replica of a view, with its address.
+    package var viewMembers: [View.Member] { views.values.flatMap { $0.members + $0.joining } }
 
     /// The views stay in force: servers go on by them until they have brought about what the map wants.
     package mutating func follow(_ map: ShardMap, epoch: UInt64) {

@@ -1,4 +1,3 @@
-internal import KVCore
 internal import KVWire
 internal import Synchronization
 
@@ -39,6 +38,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         /// The earliest timer that has yet to fire, in milliseconds.
         var timerAt = UInt64.max
         var isLookingForView = false
+        /// `start` ends a call that was cancelled before its plan knew of the opening.
+        var isCancelled = false
         /// What ends timers and searches.
         var cleanUps: [@Sendable () -> Void] = []
     }
@@ -61,16 +62,23 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
 
     /// Call once. `completion` is called once, on any thread, perhaps before this returns.
     func start(_ completion: @escaping @Sendable (Outcome) -> Void) {
-        let failure = state.withLock { state -> CallFailure? in
-            if case .ended = state.phase { return state.plan.failure(.cancelled) }
+        let goes = state.withLock { state in
             state.phase = .running(completion)
-            return nil
+            // The plan must learn of a request that has left: a write may have happened.
+            return !state.isCancelled || state.opening != nil
         }
-        if let failure { completion(.failure(failure)) } else { goOn() }
+        if goes { goOn() }
+        if state.withLock({ $0.isCancelled }) { cancel() }
     }
 
     /// The caller waits no longer.
-    func cancel() { end { .failure($0.failure(.cancelled)) } }
+    func cancel() {
+        let hasOpening = state.withLock { state in
+            state.isCancelled = true
+            return state.opening != nil
+        }
+        if !hasOpening { end { .failure($0.failure(.cancelled)) } }
+    }
 
     /// Does what the plan says, until there is nothing to do.
     private func goOn() {
@@ -86,13 +94,23 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             // Key paths of a generic type would be looked up anew each time.
             let underWay = state.withLock { $0.attempts.compactMap { $0.isUnderWay ? $0.request : nil } }
             for request in underWay { client.checkSilence(request, now: now) }
-            let isRunning = state.withLock { if case .running = $0.phase { true } else { false } }
-            guard isRunning else { return }
             guard let (step, number) = next(now: now) else { return waitForMap(now: now / 1000) }
             switch step {
             case .ask(_, let request):
-                if !underWay.isEmpty, let observer = client.observer { observer.hedged() }
-                send(request, number, now: now / 1000)
+                if !underWay.isEmpty, Plan.Request.method == .get { client.observer?.hedged() }
+                let opening = state.withLock { $0.opening.take() }
+                send(request, number, following: opening?.follow, now: now / 1000) { answer in
+                    self.ended(number, answer) { $0.ended(number, answer, $1) }
+                }
+            case .offer(let node, let request):
+                send(request, number, following: nil, now: now / 1000) { answer in
+                    let isTaken = (try? answer.get())?.isTaken
+                    // The replica may have a newer view.
+                    if isTaken == false, let route = try? self.newestRoute() {
+                        self.client.refreshView(of: route.shard, from: node)
+                    }
+                    self.ended(number, answer) { plan, _ in plan.offerEnded(number, isTaken: isTaken == true) }
+                }
             case .wait(let time, let looksForView):
                 if let time { wake(at: time, now: now / 1000) }
                 // The view may have changed just before the search began.
@@ -103,28 +121,38 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         }
     }
 
-    /// - Returns: the step, and the number of the request that it sends; nil = there is no route yet.
+    /// - Returns: the step, and the number of the request that it sends; nil = there is no route yet, or the call has
+    ///   ended.
     private func next(now: UInt64) -> (CallStep<Plan.Request, Plan.Output>, number: Int)? {
         state.withLock { state in
-            guard let route = state.route else { return nil }
+            guard case .running = state.phase, let route = state.route else { return nil }
             let now = state.opening?.request.at ?? now
             let step = state.plan.next(client.context(route, now: now / 1000))
-            if case .ask(let name, _) = step {
+            switch step {
+            case .ask(let name, _):
                 let request = SentRequest(Plan.Request.method, to: client.nodes.state(of: name), at: now)
                 state.attempts.append(Attempt(request: state.opening?.request ?? request))
+            case .offer(let name, _):
+                let request = SentRequest(.replicateSet, to: client.nodes.state(of: name), at: now)
+                state.attempts.append(Attempt(request: request))
+            case .wait, .end: break
             }
             return (step, state.attempts.count - 1)
         }
     }
 
-    private func send(_ request: Plan.Request, _ number: Int, now: UInt64) {
-        let (opening, sent, deadline) = state.withLock { state in
-            (state.opening.take(), state.attempts[number].request, state.plan.deadline)
-        }
-        let completion = { @Sendable (answer: Answer) in self.ended(number, answer) }
+    /// - Parameter follow: of a request that has left already.
+    private func send<Request: RequestMessage>(
+        _ request: Request,
+        _ number: Int,
+        following follow: KVWire.Attempt<Request.Response>.Late?,
+        now: UInt64,
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
+    ) {
+        let (sent, deadline) = state.withLock { ($0.attempts[number].request, $0.plan.deadline) }
         let cancel: @Sendable () -> Void
-        if let opening {
-            cancel = opening.follow(completion)
+        if let follow {
+            cancel = follow(completion)
         } else {
             client.began(sent)
             let timeout = UInt32(clamping: max(1, deadline - min(deadline, now)))
@@ -139,7 +167,11 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         if isLeft { cancel() }
     }
 
-    private func ended(_ number: Int, _ answer: Answer) {
+    private func ended<Response>(
+        _ number: Int,
+        _ answer: Result<Response, RPCError>,
+        tell: (inout Plan, CallContext) -> Void
+    ) {
         let request = state.withLock { state in
             state.attempts[number].isUnderWay = false
             state.attempts[number].cancel = nil
@@ -156,10 +188,10 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         let (route, now) = (try? newestRoute(), client.time.monotonicMilliseconds)
         let (isRunning, hasOvertaken) = state.withLock { state in
             guard case .running = state.phase, let route = route ?? state.route else { return (false, false) }
-            state.plan.ended(number, answer, client.context(route, now: now))
+            tell(&state.plan, client.context(route, now: now))
             return (true, state.attempts[..<number].contains { $0.isUnderWay })
         }
-        if hasOvertaken, case .success = answer, let observer = client.observer { observer.hedgeWon() }
+        if hasOvertaken, request.method == .get, case .success = answer { client.observer?.hedgeWon() }
         if isRunning { goOn() }
     }
 
@@ -180,7 +212,10 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
     }
 
     private func waitForMap(now: UInt64) {
-        let deadline = state.withLock { $0.plan.deadline }
+        let deadline = state.withLock { state -> UInt64? in
+            if case .running = state.phase { state.plan.deadline } else { nil }
+        }
+        guard let deadline else { return }
         if now >= deadline { return end { .failure($0.failure(.noAnswer)) } }
         wake(at: deadline, now: now)
         let cancel = client.awaitMap { failure in
@@ -191,11 +226,11 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
 
     /// - Returns: whether the search has begun just now.
     private func lookForView() -> Bool {
-        let (isNew, shard, version) = state.withLock { state in
+        let (isNew, shard) = state.withLock { state in
             defer { state.isLookingForView = true }
-            return (!state.isLookingForView, state.route?.shard ?? 0, state.plan.version)
+            return (!state.isLookingForView, state.route?.shard ?? 0)
         }
-        if isNew { atEnd(client.lookForView(of: shard, version) { self.goOn() }) }
+        if isNew { atEnd(client.lookForView(of: shard) { self.goOn() }) }
         return isNew
     }
 
@@ -212,8 +247,11 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
 
     private func end(_ outcome: (Plan) -> Outcome) {
         let ended = state.withLock { state -> (tell: @Sendable (Outcome) -> Void, Outcome, [@Sendable () -> Void])? in
-            defer { (state.phase, state.cleanUps) = (.ended, []) }
             guard case .running(let tell) = state.phase else { return nil }
+            defer {
+                (state.phase, state.cleanUps) = (.ended, [])
+                state.plan.close()
+            }
             return (tell, outcome(state.plan), state.cleanUps + state.attempts.compactMap { $0.cancel })
         }
         guard let ended else { return }

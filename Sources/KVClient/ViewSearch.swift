@@ -1,29 +1,25 @@
-internal import KVCore
 internal import KVWire
 internal import Synchronization
 
 /// The calls that wait for a newer view of their shards.
 final class ViewSearch: Sendable {
-    private struct Waiter {
-        let version: Version
-        let wake: @Sendable () -> Void
-    }
-
     private struct State {
         var lastPlace = 0
         /// By shard, then by place.
-        var waiting: [Int: [Int: Waiter]] = [:]
+        var waiting: [Int: [Int: @Sendable () -> Void]] = [:]
         /// The shards for which nodes are being asked.
         var asking: Set<Int> = []
+        /// By shard: when `refreshView` may ask again, in milliseconds.
+        var refreshAt: [Int: UInt64] = [:]
     }
 
     private let state = Mutex(State())
 
     /// - Returns: the place to leave, and whether the caller is to begin asking.
-    func join(_ shard: Int, _ version: Version, _ wake: @escaping @Sendable () -> Void) -> (place: Int, begins: Bool) {
+    func join(_ shard: Int, _ wake: @escaping @Sendable () -> Void) -> (place: Int, begins: Bool) {
         state.withLock { state in
             state.lastPlace += 1
-            state.waiting[shard, default: [:]][state.lastPlace] = Waiter(version: version, wake: wake)
+            state.waiting[shard, default: [:]][state.lastPlace] = wake
             return (state.lastPlace, state.asking.insert(shard).inserted)
         }
     }
@@ -44,11 +40,19 @@ final class ViewSearch: Sendable {
         }
     }
 
-    /// The shard has a newer view: lets all go on, the lowest stamp first, so that the new primary gets their writes in
-    /// that order.
+    /// The shard has a newer view: lets all go on, in the order in which they began to wait.
     func found(_ shard: Int) {
-        let waiting = state.withLock { $0.waiting[shard]?.values.sorted { $0.version < $1.version } ?? [] }
-        for waiter in waiting { waiter.wake() }
+        let waiting = state.withLock { $0.waiting[shard]?.sorted { $0.key < $1.key } ?? [] }
+        for (_, wake) in waiting { wake() }
+    }
+
+    /// True at most once in `interval` for each shard.
+    func mayRefresh(_ shard: Int, now: UInt64, interval: UInt64) -> Bool {
+        state.withLock { state in
+            guard now >= state.refreshAt[shard] ?? 0 else { return false }
+            state.refreshAt[shard] = now + interval
+            return true
+        }
     }
 }
 
@@ -56,14 +60,22 @@ extension ClusterClient {
     /// Asks one node after the other for a newer view of a shard, now and then, for as long as any call waits for one.
     /// - Parameter wake: is called whenever there is one.
     /// - Returns: what ends the wait.
-    func lookForView(
-        of shard: Int,
-        _ version: Version,
-        _ wake: @escaping @Sendable () -> Void
-    ) -> @Sendable () -> Void {
-        let (place, begins) = viewSearch.join(shard, version, wake)
+    func lookForView(of shard: Int, _ wake: @escaping @Sendable () -> Void) -> @Sendable () -> Void {
+        let (place, begins) = viewSearch.join(shard, wake)
         if begins { askForView(of: shard, round: 0) }
         return { self.viewSearch.leave(shard, place) }
+    }
+
+    /// Asks a node for a shard's view, unless that was done a moment ago. No call waits for the answer. A replicating
+    /// client needs the exact view, and the primary accepts an ordinary Set with any.
+    func refreshView(of shard: Int, from node: String) {
+        guard viewSearch.mayRefresh(shard, now: time.monotonicMilliseconds, interval: attemptMilliseconds) else {
+            return
+        }
+        let timeout = UInt32(clamping: attemptMilliseconds)
+        _ = sender.start(GetViewRequest(shard: shard), to: node, timeoutMilliseconds: timeout) { result in
+            if case .success(let view) = result { self.learn(view) }
+        }
     }
 
     private func askForView(of shard: Int, round: Int) {
@@ -89,7 +101,7 @@ extension ClusterClient {
 
     /// Takes in a view that a server told.
     func learn(_ view: View) {
-        for member in view.members { sender.learn(member) }
+        for member in view.members + view.joining { sender.learn(member) }
         guard routing.withLock({ $0.learn(view) }) else { return }
         viewSearch.found(view.shard)
     }

@@ -1,164 +1,258 @@
 package import KVCore
-package import KVWire
+internal import KVWire
 
-/// Brings a Set or a Delete to the primary of its shard, which brings it to all replicas.
+/// What became of a write.
+package enum WriteOutcome: Sendable, Hashable {
+    /// It took effect. The version is `.none` unless the request asked for it.
+    case written(Version)
+    /// The condition did not hold, and nothing was changed.
+    /// - Parameter current: the version of the key's value; `.none` = the key has no value.
+    case conditionFailed(current: Version)
+
+    init(_ response: MutationResponse) {
+        self = response.isConditionFailed ? .conditionFailed(current: response.version) : .written(response.version)
+    }
+}
+
+/// Sends a Set or a Delete to the primary of its shard, again and again, until it is answered (S5).
 ///
-/// Every attempt carries the same stamp, so that the server recognises what it has executed. The write is stamped anew
-/// only when the old stamp certainly failed (R4): then no attempt with it is in doubt, that is left without a clear
-/// answer. While the primary does not answer, a newer view is looked for, and the write goes to the primary of that
-/// one.
-package struct WritePlan<Request: MutationRequest>: CallPlan {
+/// Every attempt carries the same call id, so the write takes effect once. While the primary does not answer, the client
+/// looks for a newer view, and also sends the call through another member. A replicating client first offers a Set to
+/// all replicas (S10).
+struct WritePlan<Request: MutationRequest>: CallPlan {
     private struct Attempt {
+        enum Path: Equatable {
+            case primary(incarnation: UInt64)
+            /// Through another member, which forwards it.
+            case detour
+            /// A ReplicateSet.
+            case offer
+        }
+
         let node: String
-        let incarnation: UInt64
+        let path: Path
         let view: UInt64
         let sentAt: UInt64
         var isUnderWay = true
-
-        func reached(_ other: Attempt) -> Bool { node == other.node && incarnation == other.incarnation }
+        var error: RPCError?
     }
 
-    /// What the primary had in place of the write.
-    private struct Refusal {
-        let view: UInt64
-        let version: Version
+    /// The first round of a replicated Set.
+    private struct Offer {
+        let request: ReplicateSetRequest
+        var unasked: ArraySlice<String>
+        /// How many replicas have yet to take it.
+        var missing: Int
+        /// When the call goes on as an ordinary Set.
+        var until: UInt64
     }
 
-    package let deadline: UInt64
-    private let began: UInt64
+    let deadline: UInt64
+    #if ABLATIONS
+        private var ablations: Set<ClientAblation> = []
+    #endif
     private let attemptMilliseconds: UInt64
+    private let calls: CallIDs
+    private let replicates: Bool
     private var request: Request
+    /// The shard whose series has the call's id.
+    private var shard: Int?
 
     private var attempts: [Attempt] = []
+    private var offer: Offer?
     /// An attempt ended without a clear answer: the write may have happened.
     private var isInDoubt = false
-    private var refusal: Refusal?
-    /// When the same primary is asked again, and for how often.
+    /// When the same primary is asked again, and how often that was put off.
     private var retryAt: UInt64 = 0
     private var retries = 0
-    /// The last error, which says whether the retry takes from the budget.
-    private var lastError: RPCError?
+    /// When the next detour may begin.
+    private var detourAt: UInt64 = 0
     private var isOutOfBudget = false
     private var failures: [CallFailure.Replica] = []
     private var outcome: Result<WriteOutcome, CallFailure>?
 
     /// - Parameters:
-    ///   - request: stamped; its time to live is as of `began`.
-    ///   - began: when the call did, in milliseconds.
-    ///   - attemptMilliseconds: how long the primary may take before a newer view is looked for.
-    package init(_ request: Request, began: UInt64, deadline: UInt64, attemptMilliseconds: UInt64) {
+    ///   - request: gets its call id from `calls`, unless it has one from there.
+    ///   - replicates: offer the request to all replicas first. It must be a Set that ReplicateSet allows.
+    ///   - attemptMilliseconds: how long the primary may take before the client looks for another way.
+    init(_ request: Request, calls: CallIDs, replicates: Bool, deadline: UInt64, attemptMilliseconds: UInt64) {
         self.request = request
-        self.began = began
+        self.calls = calls
+        self.replicates = replicates
         self.deadline = deadline
         self.attemptMilliseconds = attemptMilliseconds
     }
 
-    package var version: Version { request.version }
+    #if ABLATIONS
+        func without(_ rules: Set<ClientAblation>) -> Self {
+            var plan = self
+            plan.ablations = rules
+            return plan
+        }
+    #endif
 
-    package mutating func next(_ context: CallContext) -> CallStep<Request, WriteOutcome> {
+    mutating func next(_ context: CallContext) -> CallStep<Request, WriteOutcome> {
+        let shard = shard ?? context.route.shard
+        self.shard = shard
         if let outcome { return .end(outcome) }
         if context.now >= deadline { return .end(.failure(failure(.noAnswer))) }
-        let attempt = nextAttempt(context)
-        if let current = attempts.last(where: { $0.isUnderWay && $0.reached(attempt) }) {
-            let patienceEnd = current.sentAt + attemptMilliseconds
-            return context.now < patienceEnd
-                ? .wait(until: patienceEnd) : .wait(until: nil, looksForView: true)
+        if request.call.isNone { request.call = calls.begin(shard) }
+        if replicates, let step = offerStep(context) { return step }
+
+        let (node, path) = primary(context.route)
+        guard let last = attempts.last(where: { $0.node == node && $0.path == path }) else {
+            return ask(node, path, context)
         }
-        if attempts.contains(where: { $0.reached(attempt) }) {
-            if context.now < retryAt { return .wait(until: retryAt, looksForView: true) }
-            if let step = payForRetry(context) { return step }
+        if last.isUnderWay {
+            let isSilent = context.route.nodes[0].isEjected
+            let patienceEnd = last.sentAt + (isSilent ? shortWait : attemptMilliseconds)
+            if context.now < patienceEnd { return .wait(until: patienceEnd) }
+            return wait(until: context.now + attemptMilliseconds, takesDetour: isSilent, context)
         }
-        let elapsed = context.now - min(began, context.now)
-        request.inDoubtMilliseconds = mayHaveHappened ? UInt32(clamping: max(1, elapsed)) : 0
-        attempts.append(attempt)
-        request.view = attempt.view
-        return .ask(node: attempt.node, request.aged(byMilliseconds: elapsed))
+        if context.now >= retryAt {
+            // Another attempt adds load if the primary may have executed the last one, or is overloaded.
+            guard let error = last.error, !error.isRedirect, !error.isUnsent, error.reason != .tooOld,
+                !context.mayRetry()
+            else { return ask(node, path, context) }
+            isOutOfBudget = true
+            if error.reason == .overloaded, !mayHaveHappened { return .end(.failure(failure(error))) }
+            retryAt = context.now + RetryWait.milliseconds(attempt: retries, context.random)
+        }
+        return wait(until: retryAt, takesDetour: last.error?.isSilence == true, context)
     }
 
-    package mutating func ended(_ number: Int, _ result: Result<MutationResponse, RPCError>, _ context: CallContext) {
+    mutating func ended(_ number: Int, _ result: Result<MutationResponse, RPCError>, _ context: CallContext) {
         attempts[number].isUnderWay = false
-        lastError = nil
-        retryAt = context.now
         switch result {
-        case .success(let response) where response.isConditionFailed:
-            // An earlier attempt may have changed what this one found.
-            outcome = mayHaveHappened ? inDoubt() : .success(.conditionFailed(current: response.current))
-        case .success(let response) where response.isSuperseded:
-            refused(Refusal(view: attempts[number].view, version: response.current), context)
-        case .success: outcome = .success(.written(request.version))
-        case .failure(let error): failed(attempts[number], error, context)
+        case .success(let response): outcome = .success(WriteOutcome(response))
+        case .failure(let error):
+            attempts[number].error = error
+            if outcome == nil { failed(attempts[number], error, context) }
         }
     }
 
-    package func failure(_ error: RPCError) -> CallFailure {
+    mutating func offerEnded(_ number: Int, isTaken: Bool) {
+        attempts[number].isUnderWay = false
+        guard isTaken else {
+            offer?.until = 0
+            return
+        }
+        offer?.missing -= 1
+        #if ABLATIONS
+            // The primary is asked first.
+            if ablations.contains(.allWitness), number == 0 { offer?.missing = 0 }
+        #endif
+        if offer?.missing == 0 { outcome = .success(.written(.none)) }
+    }
+
+    func failure(_ error: RPCError) -> CallFailure {
         let silent = attempts.filter { $0.isUnderWay }.map { CallFailure.Replica(node: $0.node, error: error) }
         var failure = CallFailure.write(failures + silent, isInDoubt: mayHaveHappened, isOutOfBudget: isOutOfBudget)
         if error.code == .cancelled { failure.code = .cancelled }
         return failure
     }
 
+    mutating func close() {
+        if let shard, !request.call.isNone { calls.end(request.call, shard) }
+        request.call = .none
+    }
+
     private var mayHaveHappened: Bool { isInDoubt || attempts.contains { $0.isUnderWay } }
 
-    /// To the primary; as long as no view is known, to each node in turn, which tells it.
-    private func nextAttempt(_ context: CallContext) -> Attempt {
-        let route = context.route
-        if route.hasView {
-            let incarnation = route.primaryIncarnation
-            return Attempt(node: route.nodes[0].name, incarnation: incarnation, view: route.view, sentAt: context.now)
-        }
+    /// How long to wait for a node where another way costs little.
+    private var shortWait: UInt64 { max(1, attemptMilliseconds / 10) }
+
+    /// Without a view each node in turn counts as the primary, until one tells the view.
+    private func primary(_ route: Route) -> (String, Attempt.Path) {
+        if route.hasView { return (route.nodes[0].name, .primary(incarnation: route.primaryIncarnation)) }
+        let path = Attempt.Path.primary(incarnation: 0)
         let nodes = route.members + route.others
-        let node = nodes[attempts.count { !$0.isUnderWay } % nodes.count]
-        return Attempt(node: node, incarnation: 0, view: route.view, sentAt: context.now)
+        let turn = attempts.count { $0.path == path && !$0.isUnderWay && $0.error?.reason != .tooOld }
+        return (nodes[turn % nodes.count], path)
     }
 
-    /// A newer version was in place. It wins, unless the write is stamped above it.
-    private mutating func refused(_ refusal: Refusal, _ context: CallContext) {
-        let before = self.refusal?.view == refusal.view ? self.refusal : nil
-        self.refusal = refusal
-        if let before, refusal.version > before.version, request.condition.isNone, !refusal.version.isConditional {
-            // It came to the primary after this call began, and did not depend on what it replaced: this write was
-            // overwritten at once.
-            outcome = .success(.written(request.version))
-        } else if !mayHaveHappened {
-            let version = context.stamp(refusal.version, !request.condition.isNone)
-            if version > refusal.version {
-                request.version = version
-            } else {
-                let message = "the key has a version of the year 2200 or later, which no write can replace"
-                outcome = .failure(CallFailure(.outOfRange, message))
-            }
-        } else if before != nil || !request.condition.isNone {
-            outcome = inDoubt()
+    private mutating func ask(
+        _ node: String,
+        _ path: Attempt.Path,
+        _ context: CallContext
+    ) -> CallStep<Request, WriteOutcome> {
+        attempts.append(Attempt(node: node, path: path, view: context.route.view, sentAt: context.now))
+        request.view = path == .detour ? View.Number.none : context.route.view
+        return .ask(node: node, request)
+    }
+
+    /// Waits for the primary, or for a newer view.
+    /// - Parameter takesDetour: the primary cannot be reached, so the other members get the call in turn.
+    private mutating func wait(
+        until: UInt64,
+        takesDetour: Bool,
+        _ context: CallContext
+    ) -> CallStep<Request, WriteOutcome> {
+        let until = min(until, deadline)
+        guard takesDetour, context.route.hasView else { return .wait(until: until, looksForView: true) }
+        let detours = attempts.filter { $0.path == .detour }
+        let idle = context.route.members.dropFirst().filter { node in
+            !detours.contains { $0.node == node && $0.isUnderWay }
         }
+        if idle.isEmpty { return .wait(until: until, looksForView: true) }
+        if context.now < detourAt { return .wait(until: min(until, detourAt), looksForView: true) }
+        detourAt = context.now + attemptMilliseconds
+        return ask(idle[detours.count % idle.count], .detour, context)
     }
 
-    private func inDoubt() -> Result<WriteOutcome, CallFailure> {
-        .failure(.write(failures, isInDoubt: true, isOutOfBudget: false))
+    /// - Returns: nil = the call goes on as an ordinary Set.
+    private mutating func offerStep(_ context: CallContext) -> CallStep<Request, WriteOutcome>? {
+        let route = context.route
+        if attempts.isEmpty, route.hasView, route.nodes.count + route.joining.count > 1,
+            var set = request as? SetRequest
+        {
+            set.view = route.view
+            let nodes = route.members + route.joining
+            let until = min(deadline, context.now + shortWait)
+            offer = Offer(request: ReplicateSetRequest(set), unasked: nodes[...], missing: nodes.count, until: until)
+            // A witness passes its copy on, whatever the primary answers to another one.
+            isInDoubt = true
+        }
+        guard let offer, context.now < offer.until else { return nil }
+        guard let node = self.offer?.unasked.popFirst() else { return .wait(until: offer.until) }
+        attempts.append(Attempt(node: node, path: .offer, view: offer.request.set.view, sentAt: context.now))
+        return .offer(node: node, offer.request)
     }
 
     private mutating func failed(_ attempt: Attempt, _ error: RPCError, _ context: CallContext) {
         failures.removeAll { $0.node == attempt.node }
         failures.append(CallFailure.Replica(node: attempt.node, error: error))
-        if error.mayHaveExecuted { isInDoubt = true }
-        guard error.isTransient || error.mayHaveExecuted || error.code == .unavailable else {
+        if error.mayHaveExecuted || error.code == .unknown { isInDoubt = true }
+        if error.reason == .tooOld { return renew(after: error, context) }
+        guard error.isTransient || error.mayHaveExecuted || error.code == .unavailable, error.code != .unknown,
+            !error.endsCall
+        else {
             outcome = .failure(failure(error))
             return
         }
-        lastError = error
-        // The same primary by a newer view: nothing to wait for.
-        if error.isRedirect, context.route.view != attempt.view, context.route.hasView { return }
-        retryAt = context.now + RetryWait.milliseconds(after: error, attempt: retries, context.random)
-        retries += 1
+        // A newer view: nothing to wait for.
+        let isRerouted = error.isRedirect && context.route.hasView && context.route.view != attempt.view
+        let wait = isRerouted ? 0 : RetryWait.milliseconds(after: error, attempt: retries, context.random)
+        if !isRerouted { retries += 1 }
+        if attempt.path == .detour { detourAt = context.now + wait } else { retryAt = context.now + wait }
     }
 
-    /// Another attempt at the same primary adds load, if it may have executed the last one, or is overloaded.
-    /// - Returns: nil = go on.
-    private mutating func payForRetry(_ context: CallContext) -> CallStep<Request, WriteOutcome>? {
-        guard let lastError, !lastError.isRedirect, !lastError.isUnsent, !context.mayRetry() else { return nil }
-        isOutOfBudget = true
-        if lastError.reason == .overloaded { return .end(.failure(failure(lastError))) }
-        // The shard may soon have another primary, which costs nothing.
-        retryAt = context.now + RetryWait.milliseconds(attempt: retries, context.random)
-        return .wait(until: retryAt, looksForView: true)
+    /// The shard will never execute this call. If the refused attempt was its only copy, a new call takes its place.
+    private mutating func renew(after error: RPCError, _ context: CallContext) {
+        if let shard { calls.adjust(shard, to: error) }
+        #if ABLATIONS
+            let isOnlyCopy = !mayHaveHappened || ablations.contains(.onlyCopy)
+        #else
+            let isOnlyCopy = !mayHaveHappened
+        #endif
+        guard isOnlyCopy else {
+            outcome = .failure(failure(error))
+            return
+        }
+        close()
+        let isFirst = attempts.count { $0.error?.reason == .tooOld } == 1
+        retryAt = context.now + (isFirst ? 0 : RetryWait.milliseconds(attempt: retries, context.random))
+        retries += 1
+        detourAt = retryAt
     }
 }

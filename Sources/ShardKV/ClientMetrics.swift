@@ -82,6 +82,7 @@ final class ClientMetrics: ClientObserver {
         switch method {
         case .get: "get"
         case .set: "set"
+        case .replicateSet: "replicate_set"
         case .delete: "delete"
         default: "other"
         }

@@ -1,6 +1,7 @@
 extension KeyValueStore {
     /// The value of a key; nil if it has none, or its time to live is over.
     /// - Parameters: see `ReadOptions`.
+    /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise an error of a read, see `ShardKVError`.
     public func get(
         _ key: some ByteRepresentable,
         staleAllowed: Bool = false,
@@ -12,7 +13,7 @@ extension KeyValueStore {
     }
 
     /// The value of a key as text, `Data`, or a type of your own; nil if it has none.
-    /// - Throws: FAILED_PRECONDITION if the value stands for nothing of this type.
+    /// - Throws: FAILED_PRECONDITION if the value stands for nothing of this type; otherwise as `get`.
     public func get<Value: ByteRepresentable>(
         _ key: some ByteRepresentable,
         as type: Value.Type,
@@ -27,6 +28,7 @@ extension KeyValueStore {
     }
 
     /// The value of a key with its version and the rest of its time to live; nil if it has none.
+    /// - Throws: as `get`.
     public func getEntry(
         _ key: some ByteRepresentable,
         staleAllowed: Bool = false,
@@ -37,24 +39,28 @@ extension KeyValueStore {
         return try await getEntry(key.bytes, options: options)
     }
 
-    /// Stores a value, in place of the one before and its time to live.
+    /// Stores a value, in place of the one before and its time to live. `set(_:_:options:)` also returns its version.
     /// - Parameters:
     ///   - ttl: how long the value lives, above zero; nil = for ever.
     ///   - timeout: of the whole call; nil = as the store is configured.
-    /// - Returns: the new entry's version.
-    @discardableResult
+    /// - Throws: INVALID_ARGUMENT for an empty key, a TTL that is not above zero, or a key or value that is too large;
+    ///   otherwise an error of a write, see `ShardKVError`.
     public func set(
         _ key: some ByteRepresentable,
         _ value: some ByteRepresentable,
         ttl: Duration? = nil,
         timeout: Duration? = nil
-    ) async throws(ShardKVError) -> Entry.Version {
-        let version = try await set(key.bytes, value.bytes, options: WriteOptions(ttl: ttl, timeout: timeout))
-        guard let version else { preconditionFailure("a write without a condition has none that fails") }
-        return version
+    ) async throws(ShardKVError) {
+        try await set(key.bytes, value.bytes, ttl: ttl, timeout: timeout)
+    }
+
+    /// Stores a value by `set(_:_:options:)`, and throws what that throws.
+    public func set(_ key: [UInt8], _ value: [UInt8], ttl: Duration?, timeout: Duration?) async throws(ShardKVError) {
+        _ = try await set(key, value, options: WriteOptions(ttl: ttl, timeout: timeout))
     }
 
     /// Removes a key; it need not be there.
+    /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise an error of a write, see `ShardKVError`.
     public func delete(_ key: some ByteRepresentable, timeout: Duration? = nil) async throws(ShardKVError) {
         try await delete(key.bytes, options: WriteOptions(timeout: timeout))
     }

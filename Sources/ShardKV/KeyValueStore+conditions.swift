@@ -4,6 +4,7 @@
 extension KeyValueStore {
     /// Stores a value if the key has none.
     /// - Returns: the new entry's version; nil = the key has a value.
+    /// - Throws: as `set`.
     public func setIfAbsent(
         _ key: some ByteRepresentable,
         _ value: some ByteRepresentable,
@@ -15,6 +16,7 @@ extension KeyValueStore {
 
     /// Stores a value if nobody has written the key since `version`.
     /// - Returns: the new entry's version; nil = another version is in place, or none.
+    /// - Throws: INVALID_ARGUMENT for the version 0; otherwise as `set` without a condition.
     public func set(
         _ key: some ByteRepresentable,
         _ value: some ByteRepresentable,
@@ -27,6 +29,7 @@ extension KeyValueStore {
 
     /// Removes a key if nobody has written it since `version`.
     /// - Returns: false = another version is in place, or none.
+    /// - Throws: INVALID_ARGUMENT for the version 0; otherwise as `delete` without a condition.
     public func delete(
         _ key: some ByteRepresentable,
         ifVersion version: Entry.Version,
@@ -37,6 +40,7 @@ extension KeyValueStore {
 
     /// Replaces a value if it is the expected one.
     /// - Returns: false = the key has another value, or none.
+    /// - Throws: ABORTED if others change the key at every attempt; otherwise as `get` and `set`.
     public func compareAndSet(
         _ key: some ByteRepresentable,
         expected: some ByteRepresentable,
@@ -58,7 +62,8 @@ extension KeyValueStore {
     ///   - ttl: how long a number lives that begins with this call; one that is there keeps its time to live.
     ///   - timeout: of the whole call; nil = as the store is configured, for each attempt.
     /// - Returns: the sum.
-    /// - Throws: FAILED_PRECONDITION if the value is not a whole number, OUT_OF_RANGE if the sum is not one of 64 bits.
+    /// - Throws: FAILED_PRECONDITION if the value is not a whole number, OUT_OF_RANGE if the sum is not one of 64 bits,
+    ///   ABORTED if others change the key at every attempt; otherwise as `get` and `set`.
     @discardableResult
     public func increment(
         _ key: some ByteRepresentable,
@@ -68,6 +73,7 @@ extension KeyValueStore {
     ) async throws(ShardKVError) -> Int64 {
         let key = key.bytes
         return try await tryUntilDone(timeout) { timeout throws(ShardKVError) in
+            let began = ContinuousClock.now
             let entry = try await getEntry(key, options: ReadOptions(timeout: timeout))
             var options = WriteOptions(ttl: ttl, if: .absent, timeout: timeout)
             var number: Int64 = 0
@@ -77,7 +83,8 @@ extension KeyValueStore {
                 }
                 number = present
                 options.ttl = entry.ttl
-                options.expiresAt = entry.expiresAt
+                // The way from the read to the write takes about as long as the read did.
+                options.ttlPassed = .now - began
                 options.condition = .version(entry.version)
             }
             let (sum, overflow) = number.addingReportingOverflow(amount)

@@ -16,7 +16,7 @@ extension KeyValueStore {
     public func setMany(
         _ items: [ShardKVClient.Item],
         timeout: Duration? = nil
-    ) async -> [Result<Entry.Version, ShardKVError>] {
+    ) async -> [Result<Void, ShardKVError>] {
         await many(items) { item throws(ShardKVError) in
             try await self.set(item.key, item.value, ttl: item.ttl, timeout: timeout)
         }

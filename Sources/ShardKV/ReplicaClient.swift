@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVWire
 
 /// The same calls by way of one node: no routing, no other node, no retry. To look into a cluster.
@@ -9,18 +10,18 @@ public struct ReplicaClient: KeyValueStore {
     /// The node's name in the shard map.
     public let node: String
 
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     public func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]? {
         try await getEntry(key, options: options)?.value
     }
 
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     public func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry? {
         let request = GetRequest(key: key, withMetadata: true, staleAllowed: options.staleAllowed)
         return Entry(try await client.send(request, to: node, timeout: options.timeout))
     }
 
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     public func set(
         _ key: [UInt8],
         _ value: [UInt8],
@@ -29,13 +30,13 @@ public struct ReplicaClient: KeyValueStore {
         var request = try SetRequest(key, value, options, client.configuration)
         request.withVersion = true
         let response = try await client.send(request, to: node, timeout: options.timeout)
-        return response.isConditionFailed ? nil : Entry.Version(response.version)
+        return response.isConditionFailed ? nil : response.version.rawValue
     }
 
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     @discardableResult
     public func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
-        let request = DeleteRequest(key, options, client.configuration)
+        let request = try DeleteRequest(key, options, client.configuration)
         let response = try await client.send(request, to: node, timeout: options.timeout)
         return !response.isConditionFailed
     }

@@ -46,6 +46,10 @@ extension ShardKVClient {
         /// Whether concurrent reads of one key share a request. Such a read may miss a write that was acknowledged
         /// after the request left.
         public var sharesReads: Bool = false
+        /// Whether the client sends a plain Set to all replicas at once, which saves one of its two round trips. It
+        /// costs more CPU, so it helps only where the replicas are in different zones. Writes with a condition, a
+        /// version in the answer, or the durability `durable` go through the primary in any case.
+        public var replicatesSets: Bool = false
         /// Where the client's metrics go: `MetricsSystem.factory`, or another one; nil = nowhere.
         public var metricsFactory: (any MetricsFactory)?
         /// How many TCP connections all callers together use to each node.

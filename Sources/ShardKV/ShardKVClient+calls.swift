@@ -1,4 +1,5 @@
 internal import KVSharding
+internal import KVWire
 
 extension ShardKVClient {
     /// The value of a key; nil if it has none, or its time to live is over.
@@ -8,6 +9,7 @@ extension ShardKVClient {
     ///   - staleAllowed: the replica's own record will do, though it may be out of date.
     ///   - isHedged: ask a second replica while the first takes unusually long; nil = the configuration's.
     ///   - timeout: of the whole call; nil = the configuration's.
+    /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise an error of a read, see `ShardKVError`.
     public func get(
         _ key: [UInt8],
         staleAllowed: Bool = false,
@@ -18,22 +20,21 @@ extension ShardKVClient {
     }
 
     /// Stores a value on all replicas of the key's shard, in place of the one before and its time to live.
+    ///
+    /// It asks for no version, so it follows `Configuration.replicatesSets`. `set(_:_:options:)` returns the version.
     /// - Parameters:
     ///   - ttl: how long the value lives, above zero, in whole milliseconds (a part of one counts as one); nil = for
     ///     ever.
     ///   - timeout: of the whole call; nil = the configuration's.
-    /// - Returns: the new entry's version.
-    /// - Throws: `isIndeterminate` tells whether the value may have been stored all the same.
-    @discardableResult
+    /// - Throws: INVALID_ARGUMENT for an empty key, a TTL that is not above zero, or a key or value that is too large;
+    ///   otherwise an error of a write, see `ShardKVError`.
     public func set(
         _ key: [UInt8],
         _ value: [UInt8],
         ttl: Duration? = nil,
         timeout: Duration? = nil
-    ) async throws(ShardKVError) -> Entry.Version {
-        let version = try await set(key, value, options: WriteOptions(ttl: ttl, timeout: timeout))
-        guard let version else { preconditionFailure("a write without a condition has none that fails") }
-        return version
+    ) async throws(ShardKVError) {
+        _ = try await write(SetRequest(key, value, WriteOptions(ttl: ttl), configuration), timeout)
     }
 
     /// The same calls by way of one node.

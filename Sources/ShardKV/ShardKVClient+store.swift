@@ -1,33 +1,33 @@
 package import KVClient
-internal import KVCore
+package import KVCore
 package import KVWire
 
 /// The store's calls in the cluster client's terms.
 extension ShardKVClient: KeyValueStore {
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     public func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]? {
         let response = try await read(GetRequest(key: key, staleAllowed: options.staleAllowed), options)
         return response.wasFound ? response.value : nil
     }
 
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     public func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry? {
         Entry(try await read(GetRequest(key: key, withMetadata: true, staleAllowed: options.staleAllowed), options))
     }
 
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     public func set(
         _ key: [UInt8],
         _ value: [UInt8],
         options: WriteOptions
     ) async throws(ShardKVError) -> Entry.Version? {
-        switch try await write(SetRequest(key, value, options, configuration), options.timeout) {
-        case .written(let version): Entry.Version(version)
-        case .conditionFailed: nil
-        }
+        var request = try SetRequest(key, value, options, configuration)
+        request.withVersion = true
+        guard case .written(let version) = try await write(request, options.timeout) else { return nil }
+        return version.rawValue
     }
 
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     @discardableResult
     public func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
         if case .written = try await write(DeleteRequest(key, options, configuration), options.timeout) { return true }
@@ -46,7 +46,7 @@ extension ShardKVClient: KeyValueStore {
         } catch { throw ShardKVError(error) }
     }
 
-    private func write(
+    func write(
         _ request: some MutationRequest,
         _ timeout: Duration?
     ) async throws(ShardKVError) -> WriteOutcome {
@@ -67,6 +67,14 @@ extension ShardKVClient: KeyValueStore {
         } catch { throw ShardKVError(error) }
     }
 
+    /// From its return on, the shard gives only versions above this one.
+    package func raiseVersions(of shard: Int, above version: Version, timeout: Duration) async throws(ShardKVError) {
+        let request = RaiseVersionsRequest(shard: shard, above: version)
+        do throws(CallFailure) {
+            _ = try await cluster.send(request, toShard: shard, timeoutMilliseconds: timeout.milliseconds)
+        } catch { throw ShardKVError(error) }
+    }
+
     package func explain(_ key: [UInt8], timeout: Duration) async throws(ShardKVError) -> Explanation {
         do throws(CallFailure) {
             return try await cluster.explain(key, timeoutMilliseconds: timeout.milliseconds)
@@ -81,33 +89,29 @@ extension Entry {
         self.init(
             value: response.value,
             ttl: remaining == 0 ? nil : .milliseconds(remaining),
-            version: Version(response.version),
-            expiresAt: response.expiresAt
+            version: response.version.rawValue
         )
     }
 }
 
 extension SetRequest {
-    /// - Throws: INVALID_ARGUMENT for a time to live that is not above zero: on the wire, 0 stands for "never expires".
     init(_ key: [UInt8], _ value: [UInt8], _ options: WriteOptions, _ configuration: ShardKVClient.Configuration)
         throws(ShardKVError)
     {
-        if let ttl = options.ttl, ttl <= .zero {
-            throw ShardKVError(.invalidArgument, "the TTL must be above 0, not \(ttl); without one a value stays")
+        try options.check()
+        self.init(key: key, value: value, condition: WriteCondition(options.condition))
+        if var ttl = options.ttl {
+            // Rounded at random, or a busy counter would gain a part of a millisecond with each increment.
+            if options.ttlPassed > .zero { ttl -= options.ttlPassed + .microseconds(Int.random(in: 0..<1000)) }
+            ttlMilliseconds = max(1, ttl.signedMilliseconds)
         }
-        self.init(
-            key: key,
-            value: value,
-            ttlMilliseconds: options.ttl?.signedMilliseconds ?? 0,
-            expiresAt: options.expiresAt,
-            condition: WriteCondition(options.condition)
-        )
         durability = DurabilityLevel(options.durability ?? configuration.durability)
     }
 }
 
 extension DeleteRequest {
-    init(_ key: [UInt8], _ options: WriteOptions, _ configuration: ShardKVClient.Configuration) {
+    init(_ key: [UInt8], _ options: WriteOptions, _ configuration: ShardKVClient.Configuration) throws(ShardKVError) {
+        try options.check()
         self.init(key: key, condition: WriteCondition(options.condition))
         durability = DurabilityLevel(options.durability ?? configuration.durability)
     }
@@ -129,7 +133,7 @@ extension WriteCondition {
         switch condition {
         case .none: self = .none
         case .absent: self.init(isAbsent: true)
-        case .version(let version): self.init(version: version.stamp)
+        case .version(let version): self.init(version: Version(rawValue: version))
         }
     }
 }

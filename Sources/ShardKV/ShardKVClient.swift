@@ -80,6 +80,7 @@ public final class ShardKVClient: Service, Sendable {
             attemptMilliseconds: configuration.attemptTimeout.milliseconds,
             hedgeMilliseconds: configuration.hedgeDelay.milliseconds,
             limitsRetries: configuration.limitsRetries,
+            replicatesSets: configuration.replicatesSets,
             observer: metrics
         )
         // Weakly: the connections that the client owns hold it.
@@ -92,7 +93,7 @@ public final class ShardKVClient: Service, Sendable {
     }
 
     /// Follows the shard map's file, and those of the certificates, until graceful shutdown or cancellation, then
-    /// closes the connections.
+    /// closes the connections. It throws no error; `Service` requires the signature.
     public func run() async throws {
         try? await cancelWhenGracefulShutdown {
             while true {

@@ -7,6 +7,15 @@ internal import KVClient
 internal import KVWire
 
 /// Why a call failed.
+///
+/// A read or a write may fail with:
+/// - UNAVAILABLE or DEADLINE_EXCEEDED: no replica answered in time;
+/// - RESOURCE_EXHAUSTED: a server is overloaded or full, or the budget for retries is used up;
+/// - UNAUTHENTICATED or PERMISSION_DENIED: the client's token or certificate does not allow the call;
+/// - CANCELLED: the task was cancelled, or the client is closed.
+///
+/// A write may also fail with FAILED_PRECONDITION, if it needs a disk that a replica lacks, and with UNKNOWN. A write
+/// that fails has not happened, unless `isIndeterminate` is true.
 public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
     /// A canonical gRPC status code; `description` is its name in capitals, such as `UNAVAILABLE`.
     public struct Code: Hashable, Sendable, CustomStringConvertible {
@@ -33,7 +42,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         public static let failedPrecondition = Code(status: .failedPrecondition)
         /// Others changed the key, or the shard's replicas changed, at every attempt.
         public static let aborted = Code(status: .aborted)
-        /// A sum is beyond 64 bits, or a version is of the year 2200.
+        /// A sum is beyond 64 bits.
         public static let outOfRange = Code(status: .outOfRange)
         /// The server is of an older version and does not know the call.
         public static let unimplemented = Code(status: .unimplemented)
@@ -60,6 +69,8 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         public let message: String
         /// The node's address leads to another node or cluster, or TLS failed.
         package var isStranger = false
+        /// The node said that its trouble will pass, or that the shard is elsewhere.
+        package var isTransient = false
 
         /// For tests, and for stores of your own.
         public init(node: String, code: Code, message: String) {
@@ -115,6 +126,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
                 let code = Code(status: replica.error.code)
                 var failure = ReplicaFailure(node: replica.node, code: code, message: replica.error.message)
                 failure.isStranger = replica.error.reason == .stranger
+                failure.isTransient = replica.error.isTransient
                 return failure
             }
         )

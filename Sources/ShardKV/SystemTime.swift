@@ -7,17 +7,10 @@ internal import KVClient
 
 /// This machine's clocks.
 package struct SystemTime: ClientTime {
-    /// How far the wall clock is set wrong, for tests.
-    private let wallOffsetMilliseconds: Int64
-
-    package init(wallOffsetMilliseconds: Int64 = 0) {
-        self.wallOffsetMilliseconds = wallOffsetMilliseconds
-    }
+    package init() {}
 
     package var monotonicMicroseconds: UInt64 { Self.read(CLOCK_MONOTONIC) / 1000 }
-    package var wallMilliseconds: UInt64 {
-        UInt64(max(0, Int64(Self.read(CLOCK_REALTIME) / 1_000_000) + wallOffsetMilliseconds))
-    }
+    package var wallMilliseconds: UInt64 { Self.read(CLOCK_REALTIME) / 1_000_000 }
 
     package func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) -> @Sendable () -> Void {
         let timer = Task {

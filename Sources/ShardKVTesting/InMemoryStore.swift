@@ -26,7 +26,7 @@ public final class InMemoryStore: KeyValueStore {
 
     private struct State {
         var records: [[UInt8]: Record] = [:]
-        var writeCount = 0
+        var newestVersion: Entry.Version = 0
         var now = Duration.zero
         var faults: [Fault] = []
 
@@ -62,12 +62,12 @@ public final class InMemoryStore: KeyValueStore {
     /// How many keys have a value.
     public var count: Int { state.withLock { state in state.records.keys.count { state.record($0) != nil } } }
 
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     public func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]? {
         try await getEntry(key, options: options)?.value
     }
 
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     public func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry? {
         try perform(key) { state in
             state.record(key).map { record in
@@ -76,28 +76,27 @@ public final class InMemoryStore: KeyValueStore {
         }
     }
 
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     public func set(
         _ key: [UInt8],
         _ value: [UInt8],
         options: WriteOptions
     ) async throws(ShardKVError) -> Entry.Version? {
-        if let ttl = options.ttl, ttl <= .zero {
-            throw ShardKVError(.invalidArgument, "the TTL is \(ttl), and must be above 0; nil = never expires")
-        }
+        try options.check()
         return try perform(key) { state in
             guard state.holds(options.condition, for: key) else { return nil }
-            state.writeCount += 1
-            let version = Self.version(state.writeCount)
+            state.newestVersion += 1
+            let version = state.newestVersion
             state.records[key] = Record(value: value, version: version, deadline: options.ttl.map { state.now + $0 })
             return version
         }
     }
 
-    /// See `KeyValueStore`.
+    /// See `KeyValueStore`, also for the errors.
     @discardableResult
     public func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
-        try perform(key) { state in
+        try options.check()
+        return try perform(key) { state in
             guard state.holds(options.condition, for: key) else { return false }
             state.records[key] = nil
             return true
@@ -117,12 +116,5 @@ public final class InMemoryStore: KeyValueStore {
             return fault.map { .failure($0.error) } ?? .success(output)
         }
         return try result.get()
-    }
-
-    private static func version(_ number: Int) -> Entry.Version {
-        let digits = String(number, radix: 16)
-        return Entry.Version(
-            String(repeating: "0", count: 16 - digits.count) + digits + String(repeating: "0", count: 16)
-        )!
     }
 }

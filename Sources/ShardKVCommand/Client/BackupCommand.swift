@@ -11,8 +11,9 @@ struct BackupCommand: AsyncParsableCommand {
         commandName: "backup",
         abstract: "Copy all values of a running cluster into a directory.",
         discussion: """
-            Reads each shard from one of its nodes while the cluster runs, so it may miss concurrent writes. The \
-            directory must be new or empty. shardkv log check verifies a backup.
+            Reads each shard from one of its members while the cluster runs. The backup has every write that returned \
+            before it began, and may miss later ones. The directory must be new or empty. shardkv log check verifies a \
+            backup.
 
             EXAMPLES
               shardkv backup /backups/monday
@@ -27,7 +28,7 @@ struct BackupCommand: AsyncParsableCommand {
     @OptionGroup var options: ClientOptions
 
     /// Shards move, and nodes end: then another node is asked from the start.
-    private static let attempts = 5
+    private static let attempts = 3
 
     func run() async throws {
         let count = try await options.withClient { client throws(CommandFailure) in

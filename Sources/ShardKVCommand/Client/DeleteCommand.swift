@@ -21,11 +21,7 @@ struct DeleteCommand: AsyncParsableCommand {
 
     @OptionGroup var durability: DurabilityOption
 
-    @OptionGroup var level: WriteLevelOption
-
     @OptionGroup var options: ClientOptions
-
-    func validate() throws { options.validate(levels: level.writeLevel != nil) }
 
     func run() async throws {
         try await options.withClient(durability.apply) { client throws(CommandFailure) in

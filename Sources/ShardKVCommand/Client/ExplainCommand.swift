@@ -83,7 +83,7 @@ struct ExplainCommand: AsyncParsableCommand {
         } else {
             text += "view   unknown: no server has sent one\n"
         }
-        var table = TextTable(header: ["REPLICA", "ADDRESS", "RECORD", "VERSION", "DEADLINE", "LATENCY", "STATE"])
+        var table = TextTable(header: ["REPLICA", "ADDRESS", "RECORD", "VERSION", "TTL", "LATENCY", "STATE"])
         for replica in explanation.replicas {
             let address = explanation.view?.members.first { $0.node == replica.node }.map { "\($0.address):\($0.port)" }
             table.append(
@@ -104,9 +104,9 @@ struct ExplainCommand: AsyncParsableCommand {
         case nil: return ["-", "-", "-"]
         case .failure(let error): return ["\(error.code)", "-", "-"]
         case .success(let response):
-            if response.version.isNone { return ["none", "-", "-"] }
-            let version = Entry.Version(response.version).description
-            return ["\(response.kind)", version, response.expiresAt == 0 ? "never" : "\(response.expiresAt)"]
+            guard response.wasFound else { return ["none", "-", "-"] }
+            let ttl = response.ttlMillisecondsRemaining
+            return ["live", "\(response.version)", ttl == 0 ? "none" : "\(ttl)ms"]
         }
     }
 

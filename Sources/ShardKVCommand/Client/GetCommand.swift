@@ -29,11 +29,7 @@ struct GetCommand: AsyncParsableCommand {
     @Flag(help: "Accept a replica's own record, even if it is out of date.")
     var stale = false
 
-    @OptionGroup var level: ReadLevelOption
-
     @OptionGroup var options: ClientOptions
-
-    func validate() throws { options.validate(levels: level.readLevel != nil) }
 
     func run() async throws {
         let key = RawArgument.bytes(of: key)

@@ -31,13 +31,16 @@ struct KeyValueAccess: Sendable {
     }
 
     /// - Parameter ttl: nil = never expires.
+    func set(_ key: [UInt8], _ value: [UInt8], ttl: Duration?) async throws(ShardKVError) {
+        try await store.set(key, value, ttl: ttl, timeout: options.writeTimeout(valueBytes: value.count))
+    }
+
     /// - Returns: the version; nil = the condition did not hold.
-    @discardableResult
     func set(
         _ key: [UInt8],
         _ value: [UInt8],
         ttl: Duration?,
-        if condition: WriteOptions.Condition = .none
+        if condition: WriteOptions.Condition
     ) async throws(ShardKVError) -> Entry.Version? {
         let timeout = options.writeTimeout(valueBytes: value.count)
         let write = WriteOptions(ttl: ttl, if: condition, timeout: timeout)

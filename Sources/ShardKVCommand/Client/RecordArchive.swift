@@ -3,7 +3,7 @@ import KVLog
 import KVStorage
 import KVServer
 
-/// The live records of some data directories and backups, the newest of each key.
+/// The values of some data directories and backups, the newest of each key, also those past their deadline.
 struct RecordArchive {
     struct Record: Sendable {
         var key: [UInt8]
@@ -32,17 +32,20 @@ struct RecordArchive {
 
     /// One of `count` parts of all keys.
     /// - Parameter allowsDamage: a directory that lacks records is a warning, not an error.
+    /// - Returns: also the greatest version of all parts, tombstones included.
     func read(part: Int, of count: Int, allowsDamage: Bool) throws(CommandFailure) -> (
-        live: [Record], expiredCount: Int
+        live: [Record], greatest: Version
     ) {
         let now = SteadyClock.wallMilliseconds
         let pool = MemoryPool(limitBytes: 0, hashSeed: .random(in: .min ... .max))
         let store = ShardStore(pool: pool, stripeCount: 8, bucketCount: 16)
         var faults: [String] = []
+        var greatest = Version.none
         for (path, disk) in disks {
             do throws(LogError) {
                 let recovery = try Recovery(disk: disk, identity: nil)
                 while recovery.loadNext({ record in
+                    greatest = max(greatest, record.version)
                     let fingerprint = RoutingHash.fingerprint(record.key)
                     guard fingerprint % UInt64(count) == part else { return }
                     let hash = pool.hash(record.key)
@@ -65,12 +68,14 @@ struct RecordArchive {
         }
         for fault in faults where part == 0 { StandardStream.note("warning: \(fault)") }
         var records: [Record] = []
-        var expiredCount = 0
-        _ = store.scan(from: .start, maxBytes: .max, withTombstones: true, now: now) {
-            if $0.kind == .expired { expiredCount += 1 }
-            guard $0.kind == .live else { return }
-            records.append(Record(key: Array($0.key), value: Array($0.value), deadline: $0.expiresAt))
+        var cursor: ScanCursor? = .start
+        while let from = cursor {
+            cursor = store.scan(from: from, maxBytes: 1 << 30, budget: 1 << 20) {
+                guard $0.kind == .live else { return false }
+                records.append(Record(key: Array($0.key), value: Array($0.value), deadline: $0.expiresAt))
+                return true
+            }
         }
-        return (records, expiredCount)
+        return (records, greatest)
     }
 }

@@ -1,5 +1,7 @@
 import ArgumentParser
+import KVCore
 import KVLog
+import KVSharding
 import KVServer
 import ShardKV
 
@@ -10,7 +12,8 @@ struct RestoreCommand: AsyncParsableCommand {
         discussion: """
             The cluster may have any number of nodes and shards. If several directories have a key, the newest value \
             wins. A directory that is over a minute older than the others may bring deleted keys back. Values keep \
-            their deadlines. Existing keys are overwritten, unless you add --if-absent.
+            their deadlines. They get new versions, above all versions in the directories, so fencing tokens keep \
+            growing. Existing keys are overwritten, unless you add --if-absent.
 
             EXAMPLES
               shardkv restore /backups/monday
@@ -41,15 +44,25 @@ struct RestoreCommand: AsyncParsableCommand {
             var count = (set: 0, left: 0)
             let partCount = archive.bytes / Self.partBytes + 1
             for part in 0..<partCount {
-                let (records, expiredCount) = try archive.read(part: part, of: partCount, allowsDamage: allowDamage)
+                let (records, greatest) = try archive.read(part: part, of: partCount, allowsDamage: allowDamage)
+                if part == 0 { try await raiseVersions(above: greatest, client) }
                 let setCount = try await set(records, client)
-                count = (count.set + setCount, count.left + expiredCount + records.count - setCount)
+                count = (count.set + setCount, count.left + records.count - setCount)
             }
             return count
         }
         let reason = ifAbsent ? "they have expired, or have a value" : "they have expired"
         let left = count.left > 0 ? ", \(count.left) left out: \(reason)" : ""
         print("\(count.set) records restored\(left)")
+    }
+
+    private func raiseVersions(above version: Version, _ client: ShardKVClient) async throws(CommandFailure) {
+        let map = try await options.shardMap(of: client)
+        for shard in map.shards where !map.members(of: shard).isEmpty {
+            do throws(ShardKVError) {
+                try await client.raiseVersions(of: shard, above: version, timeout: options.readTimeout)
+            } catch { throw CommandFailure(error) }
+        }
     }
 
     /// - Returns: how many were set.

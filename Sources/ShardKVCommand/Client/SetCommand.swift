@@ -1,5 +1,5 @@
-public import ArgumentParser
-public import ShardKV
+import ArgumentParser
+import ShardKV
 
 struct SetCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -8,7 +8,8 @@ struct SetCommand: AsyncParsableCommand {
         usage:
             """
             shardkv set <key> <value> [<ttl-ms> | --ttl <ttl>] [--if-absent | --if-version <version>] \
-            [--durability <level>] [--shardmap <file> | --nodes <nodes>] [--timeout <timeout>] [--node <node>]
+            [--replicate] [--durability <level>] [--shardmap <file> | --nodes <nodes>] [--timeout <timeout>] \
+            [--node <node>]
             """,
         discussion: """
             The value - reads standard input to its end, whatever bytes it holds. A number after the value is its TTL in \
@@ -48,15 +49,20 @@ struct SetCommand: AsyncParsableCommand {
     @Flag(help: "Print the new version, as a line on standard error: 'version …'.")
     var showVersion = false
 
-    @OptionGroup var durability: DurabilityOption
+    @Flag(help: "Send the Set to all replicas at once. That saves a round trip, and helps only between zones.")
+    var replicate = false
 
-    @OptionGroup var level: WriteLevelOption
+    @OptionGroup var durability: DurabilityOption
 
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
-        options.validate(levels: level.writeLevel != nil)
         if ifAbsent, ifVersion != nil { throw ValidationError("Give either --if-absent or --if-version") }
+        if replicate, !isPlain || durability.level == .durable || options.node != nil {
+            throw ValidationError(
+                "--replicate does not go with a condition, --show-version, --durability durable or --node"
+            )
+        }
         for word in ttlMilliseconds where word.hasPrefix("-") && Int64(word) == nil {
             throw UsageAdvice.unknownOption(word, of: Self.self)
         }
@@ -73,15 +79,25 @@ struct SetCommand: AsyncParsableCommand {
         }
     }
 
+    /// It has no condition, and asks for no version.
+    private var isPlain: Bool { !ifAbsent && ifVersion == nil && !showVersion }
+
     func run() async throws {
         let value = value == "-" ? try StandardStream.readInput() : RawArgument.bytes(of: value)
         let ttl = ttl ?? ttlMilliseconds.first.flatMap(TimeToLive.init(milliseconds:))
-        try await options.withClient(durability.apply) { client throws(CommandFailure) in
+        let configure = { (configuration: inout ShardKVClient.Configuration) in
+            durability.apply(to: &configuration)
+            configuration.replicatesSets = replicate
+        }
+        try await options.withClient(configure) { client throws(CommandFailure) in
             let version: Entry.Version?
             do throws(ShardKVError) {
                 let condition = ifVersion.map { WriteOptions.Condition.version($0) } ?? (ifAbsent ? .absent : .none)
                 let access = KeyValueAccess(client, options)
                 let key = RawArgument.bytes(of: key)
+                // The client replicates only once it knows the shard's view.
+                if replicate { _ = try await client.explain(key, timeout: options.plainTimeout) }
+                if isPlain { return try await access.set(key, value, ttl: ttl?.duration) }
                 version = try await access.set(key, value, ttl: ttl?.duration, if: condition)
             } catch { throw CommandFailure(error) }
             guard let version else { throw .conditionFailed }
@@ -89,8 +105,6 @@ struct SetCommand: AsyncParsableCommand {
         }
     }
 }
-
-extension Entry.Version: ExpressibleByArgument {}
 
 extension CommandFailure {
     /// What is in place does not allow the write.

@@ -1,8 +1,10 @@
+import KVClient
 import KVSharding
 import KVWire
 import ShardKV
 
-/// Reads whole shards, page by page. What is written meanwhile may or may not be seen.
+/// Reads whole shards, page by page. A page is a read: only a member with a lease answers, so it has every write
+/// that returned before. What is written meanwhile may or may not be seen.
 struct ShardReader {
     let client: ShardKVClient
     let map: ShardMap
@@ -22,31 +24,49 @@ struct ShardReader {
             throw CommandFailure("INVALID_ARGUMENT: there is no shard \(shard); the map has 1…\(map.numShards)")
         }
         var request = GetShardContentsRequest(shard: shard, maxPageBytes: Self.pageBytes)
-        // While a shard moves, other nodes have it than those that the map wants.
-        let wanted = map.members(of: shard)
-        let nodes = wanted.isEmpty ? [] : wanted + map.nodeNames.filter { !wanted.contains($0) }
-        var page = try await firstPage(request, from: options.node.map { [$0] } ?? nodes)
+        var page = try await page(request) { options.node.map { [$0] } ?? nodes(of: shard) }
         while true {
             try take(page.response.values)
             guard !page.response.nextPageToken.isEmpty else { return }
             request.pageToken = page.response.nextPageToken
-            do throws(ShardKVError) {
-                page.response = try await client.send(request, to: page.node, timeout: options.readTimeout)
-            } catch { throw CommandFailure(error) }
+            // A token is good only at the node that gave it.
+            let node = page.node
+            page = try await self.page(request) { [node] }
         }
     }
 
-    /// From the first of the nodes that answers; the next pages must come from the same.
-    private func firstPage(
+    /// The members of the newest known view come first. While a shard moves, the map's nodes may not have it. Nodes that
+    /// did not answer lately come last.
+    private func nodes(of shard: Int) -> [String] {
+        let wanted = map.members(of: shard)
+        if wanted.isEmpty { return [] }
+        let members = client.cluster.view(of: shard)?.members.map(\.node) ?? []
+        var seen: Set<String> = []
+        let nodes = (members + wanted + map.nodeNames).filter { seen.insert($0).inserted }
+        return nodes.filter { !client.cluster.nodes.isEjected($0) } + nodes.filter(client.cluster.nodes.isEjected)
+    }
+
+    /// From the first of the nodes that answers. Asks again, for the time of a read, while one of them is not ready.
+    private func page(
         _ request: GetShardContentsRequest,
-        from nodes: [String]
+        from nodes: () -> [String]
     ) async throws(CommandFailure) -> (node: String, response: GetShardContentsResponse) {
-        var failure = CommandFailure("UNAVAILABLE: shard \(request.shard) has no node in the shard map")
-        for node in nodes {
-            do throws(ShardKVError) {
-                return (node, try await client.send(request, to: node, timeout: options.readTimeout))
-            } catch { if node == nodes[0] { failure = CommandFailure(error) } }
+        let deadline = ContinuousClock.now + options.readTimeout
+        while true {
+            var errors: [ShardKVError] = []
+            for node in nodes() {
+                do throws(ShardKVError) {
+                    return (node, try await client.send(request, to: node, timeout: options.readTimeout))
+                } catch { errors.append(error) }
+            }
+            let notReady = errors.first { $0.code != .notFound && $0.replicaFailures.contains(where: \.isTransient) }
+            guard let error = notReady ?? errors.first(where: { $0.code != .notFound }) ?? errors.first else {
+                throw CommandFailure("UNAVAILABLE: shard \(request.shard) has no node in the shard map")
+            }
+            guard notReady != nil, .now < deadline else { throw CommandFailure(error) }
+            do { try await Task.sleep(for: .milliseconds(100)) } catch {
+                throw CommandFailure("CANCELLED: the read was cancelled")
+            }
         }
-        throw failure
     }
 }

@@ -28,17 +28,9 @@ struct ShellCommand: AsyncParsableCommand {
             """
     )
 
-    @OptionGroup var readLevel: ReadLevelOption
-
-    @OptionGroup var writeLevel: WriteLevelOption
-
     @OptionGroup var durability: DurabilityOption
 
     @OptionGroup var options: ClientOptions
-
-    func validate() throws {
-        options.validate(levels: readLevel.readLevel != nil || writeLevel.writeLevel != nil)
-    }
 
     func run() async throws {
         // Before the client: a terminal that no editor has taken yet cuts long lines.

@@ -91,16 +91,14 @@ struct StressCommand: AsyncParsableCommand {
     @Flag(help: .hidden)
     var unlimitedRepetitions = false
 
+    @Flag(help: "Send each Set to all replicas at once. That saves a round trip, and helps only between zones.")
+    var replicate = false
+
     @OptionGroup var durability: DurabilityOption
-
-    @OptionGroup var readLevel: ReadLevelOption
-
-    @OptionGroup var writeLevel: WriteLevelOption
 
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
-        options.validate(levels: readLevel.readLevel != nil || writeLevel.writeLevel != nil)
         guard getQps >= 0, setQps >= 0, getQps + setQps > 0, (getQps + setQps).isFinite else {
             throw ValidationError("--get-qps and --set-qps must be 0 or more, and not both 0")
         }
@@ -110,6 +108,9 @@ struct StressCommand: AsyncParsableCommand {
         guard ttlCheckBuffer >= .zero else { throw ValidationError("--ttl-check-buffer must not be negative") }
         if let valueBytes, valueBytes.bytes > Self.maxValueBytes {
             throw ValidationError("--value-bytes must be at most 1GiB, which is the most that a server takes")
+        }
+        if replicate, durability.level == .durable || options.node != nil {
+            throw ValidationError("--replicate does not go with --durability durable or --node")
         }
         guard duration > .zero else { throw ValidationError("--duration must be above 0") }
         guard (1...10_000_000).contains(numKeys) else { throw ValidationError("--num-keys must be 1 to 10000000") }
@@ -138,6 +139,7 @@ struct StressCommand: AsyncParsableCommand {
             durability.apply(to: &configuration)
             configuration.balancing = balancing
             configuration.hedging = hedge
+            configuration.replicatesSets = replicate
             configuration.limitsRetries = !unlimitedRepetitions
         }
         try await options.withClient(configure) { client throws(CommandFailure) in
