@@ -11,11 +11,14 @@ package struct History: Sendable {
 
     package struct ExpiryTolerance: Sendable {
         package var drift: Double
-        package var milliseconds: UInt64
+        /// For rounding. A lock's owner counts its time from the begin of its call.
+        package var earlyMilliseconds: UInt64
+        package var lateMilliseconds: UInt64
 
-        package init(drift: Double = 0.04, milliseconds: UInt64 = 0) {
+        package init(drift: Double = 0.04, earlyMilliseconds: UInt64 = 5, lateMilliseconds: UInt64 = 100) {
             self.drift = drift
-            self.milliseconds = milliseconds
+            self.earlyMilliseconds = earlyMilliseconds
+            self.lateMilliseconds = lateMilliseconds
         }
     }
 
@@ -23,14 +26,48 @@ package struct History: Sendable {
 
     /// One violation at most for each key: what comes after the first one proves nothing.
     package func violations() -> [Violation] {
-        let keys = Dictionary(grouping: operations, by: \.key)
+        let keys = Dictionary(grouping: closingCalls(), by: \.key)
         return keys.sorted { $0.key.lexicographicallyPrecedes($1.key) }.compactMap { key, operations in
-            let shard = Int(key.withUnsafeBytes { RoutingHash.fnv1($0) } % UInt32(shardCount)) + 1
-            let losses = losses.filter { $0.shard == shard }
-            let operations = Loss.separate(operations, by: losses)
-            var checker = KeyChecker(operations, losses: losses.map(\.span), expiryTolerance)
-            return checker.violation()
+            let shard = shard(of: key)
+            let losses = losses.filter { $0.shard == shard }.sorted { $0.span.begin < $1.span.begin }
+            let operations = losses.reduce(operations) { $1.allowingRepeats($0) }
+            var checker = KeyChecker(
+                losses.reduce(operations) { $1.allowingOlderRecords($0) },
+                losses: losses.filter { $0.remains != .all }.map(\.span),
+                expiryTolerance
+            )
+            let versions = VersionChecker(operations, setbacks: losses.filter { $0.remains == .older }.map(\.span))
+            return checker.violation() ?? versions.violation()
         }
+    }
+
+    private func shard(of key: [UInt8]) -> Int {
+        Int(key.withUnsafeBytes { RoutingHash.fnv1($0) } % UInt32(shardCount)) + 1
+    }
+
+    /// Ends the spans of writes in doubt. A client's call tells the shard which of its calls are closed, and the shard
+    /// refuses those once that call is committed (S5).
+    private func closingCalls() -> [Operation] {
+        var closed = operations
+        let numbered = operations.indices.filter { operations[$0].call != nil }
+        let series = Dictionary(grouping: numbered) {
+            "\(operations[$0].call!.series) \(shard(of: operations[$0].key))"
+        }
+        for indices in series.values {
+            let calls = indices.map { operations[$0] }
+            for index in indices where operations[index].outcome == .unknown {
+                let write = operations[index]
+                let shard = shard(of: write.key)
+                if losses.contains(where: { $0.shard == shard && $0.repeatsCalls && !$0.span.precedes(write.span) }) {
+                    continue
+                }
+                // Every call that may have a lower number has ended by then.
+                let quiet = calls.lazy.filter { $0.span.begin <= write.call!.end }.map(\.call!.end).max()!
+                let later = calls.lazy.filter { $0.span.begin > quiet && $0.outcome == .done && !$0.call!.isReplicated }
+                closed[index].span.end = later.map(\.span.end).min() ?? Span.never
+            }
+        }
+        return closed
     }
 
     /// What was done to a key, in the order of beginning.

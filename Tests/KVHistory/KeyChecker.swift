@@ -10,6 +10,8 @@ struct KeyChecker {
     private var search = OrderSearch()
     /// Which operation a step is; -1 = a loss.
     private var origins: [Int] = []
+    /// Of the Deletes in doubt that the search has as steps.
+    private var closedDeletes: [Span] = []
 
     init(_ operations: [Operation], losses: [Span], _ tolerance: History.ExpiryTolerance) {
         self.operations = operations
@@ -29,7 +31,7 @@ struct KeyChecker {
         // One that was seen may show by its condition that another one was.
         while let place = open.firstIndex(where: { firstSeen($0) != nil }) {
             let index = open.remove(at: place)
-            addWrite(index, end: firstSeen(index)!)
+            addWrite(index, end: min(firstSeen(index)!, operations[index].span.end))
         }
         for index in open { addRemoval(index, among: open) }
     }
@@ -70,7 +72,13 @@ struct KeyChecker {
         guard case .write(_, let condition) = operations[index].action,
             let time = earliestRemoval(index, among: unseen)
         else { return }
+        let span = operations[index].span
+        // Each of them that is under way doubles the search. Beyond a few, they may take effect at any later time.
+        let isCheap = closedDeletes.count { !$0.precedes(span) && !span.precedes($0) } < 4
         switch condition {
+        case .none where operations[index].value == nil && span.end != Span.never && isCheap:
+            closedDeletes.append(span)
+            add(OrderSearch.Step(value: 0, isOptional: true, span: span), index)
         case .none: search.spareRemovals.append(time)
         case .absent: break
         case .value(let value): search.canVanish(number(value), from: time)
@@ -100,7 +108,7 @@ struct KeyChecker {
 
     private func earliestEnd(of write: Operation) -> UInt64 {
         let life = Double(write.ttlMilliseconds) * (1 - tolerance.drift) * 1000
-        return write.span.begin + UInt64(life) - min(UInt64(life), tolerance.milliseconds * 1000)
+        return write.span.begin + UInt64(life) - min(UInt64(life), tolerance.earlyMilliseconds * 1000)
     }
 
     // MARK: The verdict
@@ -118,13 +126,15 @@ struct KeyChecker {
         )
     }
 
-    /// A value that was read though its time was over.
+    /// A value that was read though its time was over. That time has begun when the write is known to be committed.
     private func expiredRead() -> Violation? {
         var ends: [[UInt8]: UInt64] = [:]
         for operation in operations where operation.ttlMilliseconds > 0 && operation.outcome == .done {
-            guard case .write(let value?, _) = operation.action else { continue }
+            guard let value = operation.value else { continue }
+            let seen = numbers[value].flatMap { search.firstSeen[$0] }
+            guard let committed = operation.call?.isReplicated == true ? seen : operation.span.end else { continue }
             let life = Double(operation.ttlMilliseconds) * (1 + tolerance.drift) * 1000
-            ends[value] = operation.span.end + UInt64(life) + tolerance.milliseconds * 1000
+            ends[value] = committed + UInt64(life) + tolerance.lateMilliseconds * 1000
         }
         for operation in operations {
             if case .read(let value?) = operation.action, let end = ends[value], operation.span.begin > end {

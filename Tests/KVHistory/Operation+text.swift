@@ -14,7 +14,8 @@ extension Operation: CustomStringConvertible {
     package var description: String {
         let life = ttlMilliseconds == 0 ? "" : " for \(ttlMilliseconds) ms"
         let result = outcome == .done ? "" : ": \(outcome)"
-        return "[\(span) \(client) \(what)\(life)\(result)]"
+        let number = version == 0 ? "" : ", version \(version >> 32).\(UInt32(truncatingIfNeeded: version))"
+        return "[\(span) \(client) \(what)\(life)\(result)\(number)]"
     }
 
     private var what: String {

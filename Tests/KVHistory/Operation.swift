@@ -17,10 +17,26 @@ package struct Operation: Sendable, Hashable {
 
     package enum Outcome: Sendable, Hashable {
         case done
-        /// It may have happened, or may happen yet.
+        /// It may have happened, or may happen yet, until its span ends.
         case unknown
         /// It certainly did not happen.
         case failed
+    }
+
+    /// A write of a client that numbers its calls.
+    package struct Call: Sendable, Hashable {
+        /// Names the client; several callers may share one.
+        package var series: String
+        /// When the client stopped sending it.
+        package var end: UInt64
+        /// The client sent it to all replicas, so it may have been done before it was committed.
+        package var isReplicated: Bool
+
+        package init(series: String, end: UInt64, isReplicated: Bool = false) {
+            self.series = series
+            self.end = end
+            self.isReplicated = isReplicated
+        }
     }
 
     package var client: String
@@ -30,6 +46,9 @@ package struct Operation: Sendable, Hashable {
     package var ttlMilliseconds: UInt64
     package var outcome: Outcome
     package var span: Span
+    /// Of the value that was read or written; 0 = the caller was not told.
+    package var version: UInt64
+    package var call: Call?
 
     package init(
         client: String,
@@ -37,7 +56,9 @@ package struct Operation: Sendable, Hashable {
         action: Action,
         ttlMilliseconds: UInt64 = 0,
         outcome: Outcome = .done,
-        span: Span
+        span: Span,
+        version: UInt64 = 0,
+        call: Call? = nil
     ) {
         self.client = client
         self.key = key
@@ -45,20 +66,16 @@ package struct Operation: Sendable, Hashable {
         self.ttlMilliseconds = ttlMilliseconds
         self.outcome = outcome
         self.span = span
+        self.version = version
+        self.call = call
     }
-}
 
-/// All that had a shard have lost their memory, or a map gave the shard to no node: it began again, with nothing.
-package struct Loss: Sendable, Hashable {
-    package var shard: Int
-    /// From when the records may have been gone until the shard served again.
-    package var span: Span
-    /// It went on with older records: each key has one of its earlier values, or none.
-    package var leavesOlder: Bool
-
-    package init(shard: Int, span: Span, leavesOlder: Bool = false) {
-        self.shard = shard
-        self.span = span
-        self.leavesOlder = leavesOlder
+    /// The value that it read or wrote.
+    var value: [UInt8]? {
+        switch action {
+        case .read(let value), .write(let value, _): value
+        }
     }
+
+    package var isWrite: Bool { if case .write = action { true } else { false } }
 }

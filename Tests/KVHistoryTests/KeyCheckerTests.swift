@@ -3,12 +3,16 @@ import KVSharding
 import Testing
 
 @Suite struct KeyCheckerTests {
-    private static let expiry = History.ExpiryTolerance(drift: 0, milliseconds: 0)
+    private static let expiry = History.ExpiryTolerance(drift: 0, earlyMilliseconds: 0, lateMilliseconds: 0)
 
     private func violations(_ operations: [Operation], losses: [Span] = []) -> [Violation] {
+        violations(operations, after: losses.map { Loss(shard: 1, span: $0) })
+    }
+
+    private func violations(_ operations: [Operation], after losses: [Loss]) -> [Violation] {
         var history = History()
         history.operations = operations
-        history.losses = losses.map { Loss(shard: 1, span: $0) }
+        history.losses = losses
         history.expiryTolerance = Self.expiry
         return history.violations()
     }
@@ -18,10 +22,7 @@ import Testing
         var bad = 0
         for seed in 0..<20_000 as Range<UInt64> {
             let drawn = RandomOperations(seed: seed)
-            let hasOrder = PlainSearch(
-                Loss.separate(drawn.operations, by: drawn.losses.map { Loss(shard: 1, span: $0) }),
-                losses: drawn.losses
-            ).hasOrder
+            let hasOrder = PlainSearch(drawn.operations, losses: drawn.losses).hasOrder
             bad += hasOrder ? 0 : 1
             let found = violations(drawn.operations, losses: drawn.losses)
             // A value that outlives its time breaks no order; it is told first.
@@ -82,13 +83,74 @@ import Testing
         #expect(violations(operations, losses: [Span(5000, 8000)]).isEmpty)
     }
 
-    @Test func aWriteUnderWayMayBeRepeatedAfterALoss() {
-        let operations = [
-            write("a", 0...20), read("a", 1...2), read(nil, 11...12), read("a", 21...22), read(nil, 23...24),
-        ]
-        #expect(violations(Array(operations.dropLast()), losses: [Span(5000, 8000)]).isEmpty)
-        #expect(violations(operations, losses: [Span(5000, 8000)]).count == 1)
-        #expect(violations(Array(operations.dropLast())).count == 1)
+    @Test(arguments: [Loss.Remains.nothing, .all])
+    func aCallCountsTwiceOnlyAfterALossWithWrongClocks(remains: Loss.Remains) {
+        let loss = Loss(shard: 1, span: Span(5000, 8000), remains: remains)
+        let wrongClocks = Loss(shard: 1, span: loss.span, remains: remains, repeatsCalls: true)
+        let seen = [read("a", 1...2), write("b", 11...12), read("a", 21...22)]
+        #expect(violations([write("a", 0...20)] + seen, after: [loss]).count == 1)
+        #expect(violations([write("a", 0...20)] + seen, after: [wrongClocks]).isEmpty)
+        #expect(violations([write("a", 0...3)] + seen, after: [wrongClocks]).count == 1, "it was not under way")
+    }
+
+    @Test func aLossFromMemoryAloneTakesNoValue() {
+        let loss = Loss(shard: 1, span: Span(5000, 8000), remains: .all)
+        #expect(violations([write("a", 0...1), read(nil, 10...11)], after: [loss]).count == 1)
+    }
+
+    @Test func aCallThatTookEffectTwiceInARowIsFound() {
+        let operations = [write("a", 0...9), read("a", 1...2).with(version: 1)]
+        #expect(violations(operations + [read("a", 3...4).with(version: 1)]).isEmpty)
+        #expect(violations(operations + [read("a", 3...4).with(version: 2)]).count == 1)
+    }
+
+    @Test(arguments: [Loss.Remains.nothing, .older, .all]) func versionsGrowAcrossALoss(remains: Loss.Remains) {
+        let loss = Loss(shard: 1, span: Span(5000, 8000), remains: remains, repeatsCalls: true)
+        for version in 4...6 as ClosedRange<UInt64> {
+            let operations = [
+                write("a", 0...1).with(version: 5), write("b", 10...11), read("b", 12...13).with(version: version),
+            ]
+            #expect(violations(operations, after: [loss]).isEmpty == (version > 5))
+        }
+    }
+
+    @Test func versionsOfConcurrentWritesFollowWhatReadersSaw() {
+        let writes = [write("a", 0...9).with(version: 2), write("b", 0...9).with(version: 1)]
+        #expect(violations(writes + [read("b", 1...2), read("a", 3...4)]).isEmpty)
+        #expect(violations(writes + [read("a", 1...2), read("b", 3...4)]).count == 1)
+        var swap = writes[1]
+        swap.action = .write(Array("b".utf8), .value(Array("a".utf8)))
+        #expect(violations([writes[0], swap]).count == 1)
+    }
+
+    @Test func anOlderDiskMayShowAnOlderVersion() {
+        let operations = [write("a", 0...1).with(version: 1), write("b", 2...3).with(version: 2), read("a", 10...11)]
+        #expect(violations(operations, after: [Loss(shard: 1, span: Span(5000, 8000), remains: .older)]).isEmpty)
+    }
+
+    @Test(arguments: ["late", nil]) func aLaterCallClosesAWriteInDoubt(value: String?) {
+        let inDoubt = write(value, 2...3, .unknown).asCall(endingAt: 3)
+        let seen = [write("a", 0...1), inDoubt, read("a", 10...11), read(value, 12...13)]
+        var later = write("other", 5...6).asCall(endingAt: 6)
+        later.key = [2]
+        #expect(violations(seen).isEmpty)
+        #expect(violations(seen + [later]).count == 1)
+        var older = write("older", 1...7).asCall(endingAt: 7)
+        older.key = [3]
+        #expect(violations(seen + [later, older]).isEmpty, "an older call was open")
+        later.call?.isReplicated = true
+        #expect(violations(seen + [later]).isEmpty, "it may not be committed")
+        later.call = Operation.Call(series: "another client", end: 6000)
+        #expect(violations(seen + [later]).isEmpty)
+    }
+
+    @Test func aLockEndsNoEarlierWhereMessagesAreSlow() {
+        var history = History()
+        history.expiryTolerance.lateMilliseconds = 1000
+        history.operations = [write("a", 0...50, ttl: 100), read(nil, 70...80)]
+        #expect(history.violations().count == 1)
+        history.operations = [write("a", 0...50, ttl: 100), read(nil, 70...100)]
+        #expect(history.violations().isEmpty)
     }
 
     @Test func aValueThatOutlivesItsTimeIsFound() {
@@ -121,5 +183,19 @@ import Testing
         let writes = [write("a", 0...1), write("b", 2...3, .unknown), delete]
         #expect(violations(writes + [read(nil, 7...8)]).isEmpty)
         #expect(!violations(writes + [read(nil, 3...4)]).isEmpty)
+    }
+}
+
+extension Operation {
+    fileprivate func with(version: UInt64) -> Operation {
+        var operation = self
+        operation.version = version
+        return operation
+    }
+
+    fileprivate func asCall(endingAt milliseconds: UInt64) -> Operation {
+        var operation = self
+        operation.call = Call(series: "client", end: milliseconds * 1000)
+        return operation
     }
 }

@@ -20,14 +20,13 @@ struct PlainSearch {
             case .read(let value): events.append(Event(span: operation.span, value: value, isRead: true))
             case .write(let value, let condition):
                 let isKnown = operation.outcome == .done
-                let span = isKnown ? operation.span : Span(operation.span.begin, Span.never)
                 let expected: [UInt8]?? =
                     switch condition {
                     case .none: .none
                     case .absent: .some(nil)
                     case .value(let value): .some(value)
                     }
-                events.append(Event(span: span, expected: expected, value: value, mustHappen: isKnown))
+                events.append(Event(span: operation.span, expected: expected, value: value, mustHappen: isKnown))
                 if operation.ttlMilliseconds > 0 {
                     let end = operation.span.begin + operation.ttlMilliseconds * 1000
                     events.append(Event(span: Span(end, Span.never), expected: value, value: nil, mustHappen: false))

@@ -28,6 +28,12 @@ struct RandomOperations {
             }
         }
         if random.chance(0.6) { spoil() }
+        // Of writes in doubt that nobody saw, the fast search keeps the end only for plain Deletes.
+        for index in operations.indices where operations[index].outcome == .unknown {
+            if operations[index].action != .write(nil, .none) || random.chance(0.5) {
+                operations[index].span.end = Span.never
+            }
+        }
     }
 
     /// In milliseconds.
