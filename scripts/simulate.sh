@@ -25,6 +25,12 @@ help_if_asked "$@"
 install_missing
 
 build=(swift build --package-path "$root" -c release --product Simulate)
+# Only a build of its own has the switches of the rules.
+case " $* " in *" --unsafe-off"* | *" --each-rule "*)
+    export SHARDKV_ABLATIONS=1
+    build+=(--scratch-path "$root/.build/ablations")
+    ;;
+esac
 "${build[@]}" >&2
 revision=$(git -C "$root" describe --always --dirty 2>/dev/null || echo unknown)
 exec "$("${build[@]}" --show-bin-path)/Simulate" --revision "$revision" "$@"

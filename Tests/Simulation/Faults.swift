@@ -12,6 +12,8 @@ final class Faults {
     private(set) var counts: [String: Int] = [:]
     private var random: SeededRandom
     private var isStopped = false
+    /// For how long faults have stood still, or will have when the standstill is over.
+    private var postponedMilliseconds: UInt64 = 0
 
     init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
         self.scenario = scenario
@@ -29,6 +31,13 @@ final class Faults {
         ] {
             if let pause { plan(pause, act) }
         }
+    }
+
+    /// What is broken now stays so for this long, and nothing else breaks.
+    func standStill(_ milliseconds: UInt64) {
+        happened("standstill")
+        cluster.log("nothing changes for \(milliseconds) ms")
+        postponedMilliseconds += milliseconds
     }
 
     /// Everything is well again.
@@ -51,8 +60,7 @@ final class Faults {
     }
 
     private func plan(_ pause: ClosedRange<Int>, _ act: @escaping () -> Void) {
-        cluster.after(UInt64(random.number(pause))) { [self] in
-            if isStopped { return }
+        later(UInt64(random.number(pause))) { [self] in
             act()
             plan(pause, act)
         }
@@ -67,8 +75,9 @@ final class Faults {
     private func happened(_ kind: String) { counts[kind, default: 0] += 1 }
 
     private func later(_ milliseconds: UInt64, _ body: @escaping () -> Void) {
-        cluster.after(milliseconds) { [self] in
-            if !isStopped { body() }
+        cluster.after(milliseconds) { [self, before = postponedMilliseconds] in
+            if isStopped { return }
+            if postponedMilliseconds == before { body() } else { later(postponedMilliseconds - before, body) }
         }
     }
 
@@ -123,11 +132,9 @@ final class Faults {
     private func setClock() {
         let name = (scenario.nodes + scenario.clients).randomElement(using: &random)!
         happened("clock")
-        // Some are set wrong by decades. A write under way when all copies are lost may then take effect twice (R4).
-        let keepsCopies = scenario.rates.crash == nil && scenario.rates.stop == nil && scenario.rates.twin == nil
-        let most = keepsCopies && random.chance(0.3) ? 1_000_000_000_000 : 100_000
-        cluster.clocks[name, default: MachineClock()].offset = Int64(random.number(-100_000...most))
-        cluster.log("the clock of \(name) is \(cluster.clocks[name]!.offset) ms ahead")
+        // Some are set wrong by decades.
+        let most = random.chance(0.3) ? 1_000_000_000_000 : 100_000
+        cluster.setClock(of: name, offset: Int64(random.number(-100_000...most)))
     }
 
     // MARK: Machines with disks
@@ -242,26 +249,18 @@ final class Faults {
         }
     }
 
-    /// R1: without a proof of membership nobody stores a record, or takes one for committed.
+    /// R1: without a proof of membership nobody has a Set executed by a method for servers.
     private func intrude() {
         guard let name = anyNode() else { return }
         happened("stranger")
-        let key = Array("k\(scenario.load.contents.key(&random))".utf8)
-        let shard = random.number(1...scenario.shardCount)
-        let record = Record(
-            key: key,
+        let request = SetRequest(
+            key: Array("k\(scenario.load.contents.key(&random))".utf8),
             value: Array("a stranger's".utf8),
-            version: Version(time: .max >> 1, writer: 1),
-            ttlMilliseconds: 0,
-            expiresAt: 0,
-            kind: .live,
-            isCommitted: true
+            view: 1,
+            call: CallID(client: random.next() | 1, number: 0, firstOpen: 0, began: cluster.wall(name))
         )
-        let entries = (0...UInt64(cluster.viewCount)).suffix(20).map {
-            StoreRequest.Entry(shard: shard, view: $0 + 2, record: record)
-        }
         let sender = SimulatedCluster.strangers.randomElement(using: &random)!
-        cluster.send(StoreRequest(entries: entries), from: sender, to: name, timeoutMilliseconds: 1000) { _ in }
+        cluster.send(PassOnRequest(request), from: sender, to: name, timeoutMilliseconds: 1000) { _ in }
     }
 
     // MARK: Maps and the registry

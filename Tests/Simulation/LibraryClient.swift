@@ -1,22 +1,26 @@
 internal import KVClient
 internal import KVCore
 internal import KVHistory
-internal import KVSharding
-internal import KVWire
+package import KVSharding
+package import KVWire
 
 /// The client that ships, over the simulated network.
-final class LibraryClient: StoreClient {
-    let name: String
+package final class LibraryClient: StoreClient {
+    package let name: String
+    package let numbersCalls = true
+    package let replicatesSets: Bool
     private let client: ClusterClient<SimulatedSender, SimulatedTime>
 
-    init(_ name: String, cluster: SimulatedCluster, map: ShardMap) {
+    package init(_ name: String, cluster: SimulatedCluster, map: ShardMap, replicatesSets: Bool) {
+        self.replicatesSets = replicatesSets
         self.name = name
         let random = Random(SeededRandom(seed: cluster.random.next()))
         client = ClusterClient(
             map: map,
             sender: SimulatedSender(name, cluster: cluster),
             time: SimulatedTime(name, cluster: cluster),
-            random: RandomSource { random.numbers.next() }
+            random: RandomSource { random.numbers.next() },
+            replicatesSets: replicatesSets
         )
     }
 
@@ -27,15 +31,19 @@ final class LibraryClient: StoreClient {
 
     private struct Done<Value>: @unchecked Sendable { let call: (Value) -> Void }
 
-    func get(_ key: [UInt8], timeoutMilliseconds: UInt64, _ done: @escaping (GetResponse?) -> Void) {
+    package func get(_ key: [UInt8], timeoutMilliseconds: UInt64, _ done: @escaping (GetResponse?) -> Void) {
         let done = Done(call: done)
         client.get(GetRequest(key: key, withMetadata: true), timeoutMilliseconds: timeoutMilliseconds) { result in
             done.call(try? result.get())
         }
     }
 
-    func write(_ request: SetRequest, isDelete: Bool, timeoutMilliseconds: UInt64, _ done: @escaping (WriteEnd) -> Void)
-    {
+    package func write(
+        _ request: SetRequest,
+        isDelete: Bool,
+        timeoutMilliseconds: UInt64,
+        _ done: @escaping (WriteEnd) -> Void
+    ) {
         let done = Done(call: done)
         @Sendable func ended(_ result: Result<WriteOutcome, CallFailure>) {
             switch result {
@@ -48,8 +56,6 @@ final class LibraryClient: StoreClient {
             let request = DeleteRequest(key: request.key, condition: request.condition)
             client.write(request, timeoutMilliseconds: timeoutMilliseconds, ended)
         } else {
-            var request = request
-            request.withVersion = false
             client.write(request, timeoutMilliseconds: timeoutMilliseconds, ended)
         }
     }

@@ -1,3 +1,5 @@
+package import KVWire
+
 /// One direction between two processes.
 package struct Link: Hashable, Comparable {
     package var from: String
@@ -17,6 +19,8 @@ package struct Network {
         package var delayMilliseconds: ClosedRange<UInt64>
         package var lossProbability: Double
         package var duplicationProbability: Double
+        /// Messages of one connection overtake each other, as they can when it breaks and a new one follows.
+        package var reorders = false
 
         package init(
             delayMilliseconds: ClosedRange<UInt64> = 1...20,
@@ -29,7 +33,33 @@ package struct Network {
         }
     }
 
+    /// A request or its answer.
+    package struct Packet {
+        package var link: Link
+        package var request: any RequestMessage
+        package var isAnswer: Bool
+
+        package var method: Method { type(of: request).method }
+    }
+
+    /// One direction of a connection. A node has up to four connections to another one.
+    private struct Lane: Hashable {
+        var link: Link
+        var isAnswer: Bool
+        var number: Int
+
+        init(_ packet: Packet) {
+            (link, isAnswer) = (packet.link, packet.isAnswer)
+            let lanes: [Method: Int] = [.heartbeat: 1, .store: 2, .gather: 3, .getShardContents: 3]
+            number = lanes[packet.method] ?? 0
+        }
+    }
+
     package var conditions: Conditions
+    /// Chooses the messages that wait until `SimulatedCluster.release`.
+    package var holds: (Packet) -> Bool = { _ in false }
+    var held: [(packet: Packet, arrive: () -> Void)] = []
+    private var lastArrivals: [Lane: UInt64] = [:]
     /// Links that are slow for a while.
     package var slow: [Link: ClosedRange<UInt64>] = [:]
     /// On which no connection is accepted.
@@ -40,6 +70,15 @@ package struct Network {
     package init(_ conditions: Conditions = Conditions()) { self.conditions = conditions }
 
     func delay(_ link: Link) -> ClosedRange<UInt64> { slow[link] ?? conditions.delayMilliseconds }
+
+    /// When a message arrives that the link alone would deliver at `time`.
+    mutating func arrival(of packet: Packet, at time: UInt64) -> UInt64 {
+        if conditions.reorders { return time }
+        let lane = Lane(packet)
+        let time = max(time, lastArrivals[lane] ?? 0)
+        lastArrivals[lane] = time
+        return time
+    }
 
     mutating func cut(_ link: Link, holds: Bool) {
         if cuts[link] == nil { cuts[link] = .some(holds ? [] : nil) }

@@ -45,13 +45,35 @@ package struct Scenario: Sendable {
         package var callMilliseconds: Int
     }
 
+    /// A client that leaves everything to the servers.
+    package struct SmallClient: Sendable {
+        /// It names its writes. Otherwise it has only the fields of the first protocol.
+        package var hasIDs: Bool
+        /// It comes through the gRPC port.
+        package var isRouted: Bool
+    }
+
+    /// A time in which no fault begins and none ends, and few calls are made. It outlasts tombstones and call tables.
+    package struct Standstill: Sendable {
+        /// When it begins, from the begin of the faults.
+        package var startMilliseconds: UInt64
+        package var milliseconds: UInt64
+        /// Copies get no page from a moment before it until its end.
+        package var stallsCopies: Bool
+    }
+
     package let seed: UInt64
     package var milliseconds: Int
     package var leaseMilliseconds: UInt64
     package let nodes: [String]
     package var load: Load
-    /// Those that leave everything to the servers; the others are the library's.
-    package var smallestClients: Set<String> = []
+    /// The other clients are the library's.
+    package var smallestClients: [String: SmallClient] = [:]
+    /// The library's clients that send plain Sets to all replicas.
+    package var replicatingClients: Set<String> = []
+    package var standstill: Standstill?
+    /// Copies take many pages.
+    package var hasSmallPages = false
     package var rates: Rates
     package var network: Network.Conditions
     package var clocks: [String: MachineClock] = [:]
@@ -112,7 +134,19 @@ package struct Scenario: Sendable {
             duplicationProbability: random.chance(0.3) ? 0.05 : 0
         )
         isLocal = random.chance(0.3)
-        smallestClients = Set(clients.filter { _ in random.chance(0.2) })
+        network.reorders = random.chance(0.4)
+        for name in clients where random.chance(0.25) {
+            smallestClients[name] = SmallClient(hasIDs: random.chance(0.5), isRouted: random.chance(0.5))
+        }
+        if random.chance(0.55) { replicatingClients = Set(clients.filter { $0 == "c1" || random.chance(0.8) }) }
+        hasSmallPages = random.chance(0.3)
+        if random.chance(0.05) {
+            standstill = Standstill(
+                startMilliseconds: UInt64(random.number(500...milliseconds - 500)),
+                milliseconds: UInt64(random.number(125_000...200_000)),
+                stallsCopies: random.chance(0.4)
+            )
+        }
         if load.contents.valueBytesMax > 0 {
             for name in nodes where random.chance(0.3) { memoryLimits[name] = random.number(500...5000) * 1000 }
         }
@@ -164,7 +198,9 @@ package struct Scenario: Sendable {
         [
             "seed \(seed), \(milliseconds) ms, lease \(leaseMilliseconds) ms, \(nodes.count) nodes, \(shardCount) shards"
                 + (isLocal ? ", one machine" : "") + (hasDisks ? ", with disks" : ""),
-            "\(load)", "smallest clients \(smallestClients.sorted())", "\(rates)", "\(network)",
+            "\(load)", "smallest clients \(smallestClients.sorted { $0.key < $1.key })",
+            "replicating clients \(replicatingClients.sorted())", "\(rates)", "\(network)",
+            (standstill.map { "\($0)" } ?? "no standstill") + (hasSmallPages ? ", small pages" : ""),
             "clocks \(clocks.sorted { $0.key < $1.key })",
         ]
     }

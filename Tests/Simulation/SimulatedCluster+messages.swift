@@ -13,9 +13,17 @@ extension SimulatedCluster {
         from sender: String,
         as asker: SimulatedProcess? = nil,
         to name: String,
+        isRouted: Bool = false,
         timeoutMilliseconds: UInt64,
         _ done: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
+        var request = request
+        if var page = request as? GetShardContentsRequest, page.copy != nil, let bytes = maxCopyPageBytes {
+            page.maxPageBytes = bytes
+            request = page as! Request
+        }
+        let there = Network.Packet(link: Link(sender, name), request: request, isAnswer: false)
+        let back = Network.Packet(link: Link(name, sender), request: request, isAnswer: true)
         var isDone = false
         func finish(_ result: Result<Request.Response, RPCError>) {
             if isDone { return }
@@ -23,7 +31,7 @@ extension SimulatedCluster {
             done(result)
         }
         func fail(_ reason: Reason, _ message: String) {
-            transmit(Link(name, sender)) { finish(.failure(RPCError(.unavailable, message, reason: reason))) }
+            transmit(back) { finish(.failure(RPCError(.unavailable, message, reason: reason))) }
         }
         after(timeoutMilliseconds) {
             finish(.failure(RPCError(.deadlineExceeded, "no answer from \(name)", reason: .indeterminate)))
@@ -36,10 +44,10 @@ extension SimulatedCluster {
             return
         }
         // What comes twice is executed twice, but only the first answers: TCP repeats nothing, so that no error can
-        // overtake the answer of what was executed. For the same reason only a client repeats its write: a copy could
-        // succeed after the first was refused.
+        // overtake the answer of what was executed. Only a write's caller repeats it, because a refusal of its only
+        // copy means that it has not happened (S5).
         var hasArrived = false
-        transmit(Link(sender, name), mayRepeat: !(request is any MutationRequest)) { [self] in
+        transmit(there, mayRepeat: ![.set, .delete, .replicateSet].contains(Request.method)) { [self] in
             guard lives(connected) else {
                 if !darkMachines.contains(name) { fail(.indeterminate, "the connection to \(name) is lost") }
                 return
@@ -53,25 +61,46 @@ extension SimulatedCluster {
                     request,
                     connection: (asker?.number ?? 0) << 32 | connected.number,
                     from: asker?.node.cluster ?? foreignCluster(of: sender),
+                    isRouted: isRouted,
                     timeoutMilliseconds: timeoutMilliseconds
                 ) { [self] result in
                     guard isFirst else { return }
-                    if case .success(let response) = result, let copy = response as? CopyResponse {
-                        copiedRecords += copy.records.count
-                    }
+                    observe(request, result)
                     connected.end(call)
-                    transmit(Link(name, sender)) { finish(result) }
+                    transmit(back) { finish(result) }
                 }
             }
         }
     }
 
-    private func transmit(_ link: Link, mayRepeat: Bool = false, _ arrive: @escaping () -> Void) {
-        if network.stops(arrive, on: link) || random.chance(network.conditions.lossProbability) { return }
-        after(UInt64.random(in: network.delay(link), using: &random), arrive)
-        if mayRepeat, random.chance(network.conditions.duplicationProbability) {
-            after(UInt64.random(in: network.delay(link), using: &random), arrive)
+    private func observe<Request: RequestMessage>(_ request: Request, _ result: Result<Request.Response, RPCError>) {
+        switch result {
+        case .success(let response):
+            guard (request as? GetShardContentsRequest)?.copy != nil else { return }
+            copiedRecords += (response as! GetShardContentsResponse).values.count
+        case .failure(let error):
+            guard error.reason == .tooOld, let key = (request as? any MutationRequest)?.key else { return }
+            let shard = Int(key.withUnsafeBytes { RoutingHash.fnv1($0) } % UInt32(identity.shardCount)) + 1
+            toldFloors[shard] = max(error.callFloorMilliseconds, toldFloors[shard] ?? 0)
         }
+    }
+
+    private func transmit(_ packet: Network.Packet, mayRepeat: Bool = false, _ arrive: @escaping () -> Void) {
+        if network.holds(packet) { return network.held.append((packet, arrive)) }
+        if network.stops(arrive, on: packet.link) || random.chance(network.conditions.lossProbability) { return }
+        let delay = UInt64.random(in: network.delay(packet.link), using: &random)
+        after(network.arrival(of: packet, at: now + delay) - now, arrive)
+        if mayRepeat, random.chance(network.conditions.duplicationProbability) {
+            after(UInt64.random(in: network.delay(packet.link), using: &random), arrive)
+        }
+    }
+
+    /// The messages that `network.holds` chose arrive now, in their order; later ones are chosen by `holds`.
+    package func release(butHold holds: @escaping (Network.Packet) -> Bool = { _ in false }) {
+        network.holds = holds
+        let held = network.held
+        network.held = held.filter { holds($0.packet) }
+        for message in held where !holds(message.packet) { after(1, message.arrive) }
     }
 
     /// - Parameter holds: what is sent meanwhile arrives when the link is mended.
@@ -79,7 +108,7 @@ extension SimulatedCluster {
 
     package func mend(_ link: Link) {
         for message in network.mend(link) {
-            after(UInt64.random(in: network.delay(link), using: &random), message)
+            after(network.conditions.reorders ? UInt64.random(in: network.delay(link), using: &random) : 0, message)
         }
     }
 
@@ -88,6 +117,7 @@ extension SimulatedCluster {
         network.conditions.lossProbability = 0
         network.slow = [:]
         network.refused = []
+        release()
         for link in network.cutLinks { mend(link) }
     }
 }

@@ -44,6 +44,12 @@ package final class SimulatedCluster: @unchecked Sendable {
     var hasSlowUpkeep = true
     /// What copies of shards have brought to all nodes.
     package internal(set) var copiedRecords = 0
+    /// The most that a page of a copy holds; nil = what the node asks for.
+    package var maxCopyPageBytes: UInt32?
+    /// The greatest floor that each shard has told a caller.
+    var toldFloors: [Int: UInt64] = [:]
+    /// The latest time that a node's clock has shown before it was set, or before the node ended.
+    private var latestClock: UInt64 = 0
     var disks: [String: SimulatedDisk] = [:]
     /// When values may have been read that no disk had, and that a crash took: writers never heard of their success.
     package internal(set) var doubtfulReads: [Span] = []
@@ -135,6 +141,29 @@ package final class SimulatedCluster: @unchecked Sendable {
     }
 
     package func wall(_ name: String) -> UInt64 { (clocks[name] ?? MachineClock()).wall(now) }
+
+    /// Sets the wall clock of a machine so far ahead, in milliseconds.
+    package func setClock(of name: String, offset: Int64) {
+        log("the clock of \(name) is \(offset) ms ahead")
+        noteClocks()
+        clocks[name, default: MachineClock()].offset = offset
+        // A shard sets its floor a moment after its view was written.
+        for index in losses.indices where losses[index].span.end / 1000 + times.longestCall > now {
+            if mayRepeatCalls(of: losses[index].shard) { losses[index].repeatsCalls = true }
+        }
+    }
+
+    private func noteClocks() {
+        for name in processes.keys { latestClock = max(latestClock, wall(name)) }
+    }
+
+    /// A shard that has lost its memory takes the calls that began over 10 s after its primary's time. Before, it took
+    /// those that began up to 5 s after a primary's time, or just above its floor. Wrong clocks let the two overlap.
+    private func mayRepeatCalls(of shard: Int) -> Bool {
+        noteClocks()
+        let floor = (processes.keys.map(wall).min() ?? now) + 10_000
+        return floor < latestClock + 5000 || floor <= toldFloors[shard] ?? 0
+    }
 
     // MARK: The registry
 
@@ -247,6 +276,7 @@ package final class SimulatedCluster: @unchecked Sendable {
 
     /// - Parameter isDark: with its machine, so that nobody is told anything.
     package func crash(_ name: String, isDark: Bool = false) {
+        noteClocks()
         guard let process = processes.removeValue(forKey: name) else { return }
         log("\(name) crashes\(isDark ? " with its machine" : "")")
         noteLoss(of: process)
@@ -280,6 +310,7 @@ package final class SimulatedCluster: @unchecked Sendable {
                 process.node.tick()
                 _ = process.handler.maintain(now: process.now)
                 writeToDisk(name, process)
+                process.planPass()
             }
             tick(name, process)
         }
@@ -291,10 +322,17 @@ package final class SimulatedCluster: @unchecked Sendable {
     func changed(_ shard: Int, from old: ShardView?, to view: ShardView) {
         viewCount += 1
         log("shard \(shard): view \(view.number) of \(names(view.members)), joining \(names(view.joining))")
-        guard view.began == view.number, let old, !old.members.isEmpty else { return }
+        guard view.memorySince == view.number, let old, !old.members.isEmpty else { return }
+        var loss = Loss(shard: shard, span: Span(0, 0), remains: .all, repeatsCalls: mayRepeatCalls(of: shard))
+        defer {
+            loss.span = Span(old.members.compactMap { ends[$0.process] }.max() ?? 0, instant())
+            losses.append(loss)
+        }
+        guard view.began == view.number else { return }
         // R10 takes a node's new process for the end of its earlier one.
         for member in old.members where twins[member.node]?.process.number == member.process { endTwin(member.node) }
         let leavesOlder = !view.recovering.isEmpty
+        loss.remains = leavesOlder ? .older : .nothing
         // The first one that merged them may have ended before it had all.
         let isAgain = leavesOlder && old.recovering.contains(where: \.isOutdated)
         if hasDisks, !isAgain {
@@ -303,26 +341,29 @@ package final class SimulatedCluster: @unchecked Sendable {
             }
             recoveries[shard]! -= 1
         }
-        let ends = old.members.map { self.ends[$0.process] }
-        let living = zip(old.members, ends).filter { $0.1 == nil }.map(\.0.node)
+        let living = old.members.filter { ends[$0.process] == nil }.map(\.node)
         if !living.isEmpty { faults.append("shard \(shard) began empty though \(living) had it") }
-        let span = Span(ends.compactMap { $0 }.max() ?? 0, instant())
-        losses.append(Loss(shard: shard, span: span, leavesOlder: leavesOlder))
     }
 
     private func names(_ replicas: [ShardView.Replica]) -> String {
         "[\(replicas.map { "\($0.node)/\($0.joined)" }.joined(separator: " "))]"
     }
 
-    /// The values that never expire.
+    /// The values that never expire, as a member gives them to a client. Time passes until it does.
     package func contents(of shard: Int, on name: String) -> [[UInt8]: Version] {
-        var contents: [[UInt8]: Version] = [:]
-        processes[name]?.answer(GetShardContentsRequest(shard: shard), connection: 0, timeoutMilliseconds: 0) {
-            result in
-            guard case .success(let response) = result else { return }
-            for value in response.values where value.expiresAt == 0 { contents[value.key] = value.version }
+        for _ in 1...100 {
+            var answer: Result<GetShardContentsResponse, RPCError>?
+            let request = GetShardContentsRequest(shard: shard)
+            processes[name]?.answer(request, connection: 0, timeoutMilliseconds: 0) { answer = $0 }
+            _ = run(atMost: times.longestCall) { answer != nil }
+            if case .success(let response) = answer {
+                let values = response.values.filter { $0.ttlMillisecondsRemaining == 0 }
+                return Dictionary(values.map { ($0.key, $0.version) }) { $1 }
+            }
+            run(milliseconds: times.lease)
         }
-        return contents
+        faults.append("\(name) does not give the contents of shard \(shard)")
+        return [:]
     }
 
     package func log(_ event: @autoclosure () -> String) {

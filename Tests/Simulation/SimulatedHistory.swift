@@ -53,20 +53,24 @@ package struct SimulatedHistory: Sendable {
         cluster.ablations = scenario.ablations
         cluster.memoryLimits = scenario.memoryLimits
         cluster.hasDisks = scenario.hasDisks
+        cluster.maxCopyPageBytes = scenario.hasSmallPages ? 1 : nil
         for line in scenario.lines { cluster.log(line) }
         cluster.publish(scenario.lastMap)
         for name in scenario.nodes { cluster.start(name) }
         cluster.run(milliseconds: 2 * scenario.leaseMilliseconds)
         let clients = scenario.clients.map { name -> any StoreClient in
-            scenario.smallestClients.contains(name)
-                ? SmallestClient(name, cluster: cluster, nodes: scenario.nodes)
-                : LibraryClient(name, cluster: cluster, map: scenario.lastMap)
+            if let kind = scenario.smallestClients[name] {
+                return SmallestClient(name, kind, cluster: cluster, nodes: scenario.nodes)
+            }
+            let replicates = scenario.replicatingClients.contains(name)
+            return LibraryClient(name, cluster: cluster, map: scenario.lastMap, replicatesSets: replicates)
         }
         let load = SimulatedLoad(scenario, cluster, clients)
         let faults = Faults(scenario, cluster)
         load.start()
         faults.start()
-        cluster.run(milliseconds: UInt64(scenario.milliseconds))
+        if let standstill = scenario.standstill { run(through: standstill, cluster, load, faults) }
+        cluster.run(milliseconds: UInt64(scenario.milliseconds) - (scenario.standstill?.startMilliseconds ?? 0))
         faults.heal()
         var report = Report(scenario: faults.scenario)
         report.readGap = load.counts.readGap
@@ -75,6 +79,21 @@ package struct SimulatedHistory: Sendable {
         recover(cluster, load, clients, &report)
         judge(cluster, load, &report)
         return report
+    }
+
+    private func run(
+        through standstill: Scenario.Standstill,
+        _ cluster: SimulatedCluster,
+        _ load: SimulatedLoad,
+        _ faults: Faults
+    ) {
+        cluster.run(milliseconds: standstill.startMilliseconds - 500)
+        if standstill.stallsCopies { cluster.network.holds = { $0.isAnswer && $0.method == .getShardContents } }
+        cluster.run(milliseconds: 500)
+        faults.standStill(standstill.milliseconds)
+        load.rest(standstill.milliseconds)
+        cluster.run(milliseconds: standstill.milliseconds)
+        cluster.release()
     }
 
     /// All is well: within some leases every call succeeds, and in the end all replicas are there and equal.
@@ -159,13 +178,13 @@ package struct SimulatedHistory: Sendable {
         }
         history.shardCount = scenario.shardCount
         history.losses = cluster.losses
-        history.expiryTolerance.milliseconds = 100 + 10 * scenario.network.delayMilliseconds.upperBound
+        history.expiryTolerance.lateMilliseconds = 100 + 10 * scenario.network.delayMilliseconds.upperBound
         report.violations = history.violations()
         report.failures += cluster.faults
         report.operations = load.counts.reads + load.counts.writes
         report.unknownWrites = load.counts.unknownWrites
         report.failedCalls = load.counts.failedReads + load.counts.failedWrites
-        report.losses = cluster.losses.count
+        report.losses = cluster.losses.count { $0.remains != .all }
         report.views = cluster.viewCount
         report.milliseconds = cluster.now - SimulatedCluster.beginning
         report.events = cluster.events

@@ -13,8 +13,10 @@ final class SimulatedLoad {
     private var random: SeededRandom
     private var isStopped = false
     private var lastValue = 0
-    /// Whose value a version is.
-    private var values: [Version: [UInt8]] = [:]
+    /// Until when the callers rest, by the time that machines were awake.
+    private var restEnd: UInt64 = 0
+    /// For each key, whose value a version is.
+    private var values: [[UInt8]: [Version: [UInt8]]] = [:]
     private(set) var underWay = 0
     private(set) var operations: [Operation] = []
     private(set) var counts = Counts()
@@ -49,10 +51,15 @@ final class SimulatedLoad {
 
     func stop() { isStopped = true }
 
+    /// The first client's callers make a call every few seconds. The other clients fall silent.
+    func rest(_ milliseconds: UInt64) { restEnd = cluster.awake + milliseconds }
+
     private var callMilliseconds: UInt64 { isStopped ? 3000 : UInt64(scenario.load.callMilliseconds) }
 
     private func next(_ client: any StoreClient, _ name: String) {
-        cluster.after(UInt64(random.number(0...2 * scenario.load.pauseMilliseconds))) { [self] in
+        var rest = restEnd - min(restEnd, cluster.awake)
+        if client === clients[0] { rest = min(rest, UInt64(random.number(0...10_000))) }
+        cluster.after(rest + UInt64(random.number(0...2 * scenario.load.pauseMilliseconds))) { [self] in
             if isStopped { return }
             call(client, name) { self.next(client, name) }
         }
@@ -91,8 +98,8 @@ final class SimulatedLoad {
                 counts.readGap = max(counts.readGap, cluster.awake - counts.lastRead)
                 counts.lastRead = cluster.awake
                 let value = response.wasFound ? Contents.summary(of: response.value) : nil
-                if let value { values[response.version] = value }
-                record(name, key, .read(value), begin)
+                if let value { values[key, default: [:]][response.version] = value }
+                recordRead(name, key, value, response.version, begin)
             } else {
                 counts.failedReads += 1
             }
@@ -112,12 +119,13 @@ final class SimulatedLoad {
     ) {
         lastValue += 1
         let value = isDelete ? [] : scenario.load.contents.value("v\(lastValue)", &random)
+        let mayReplicate = client.replicatesSets && !isDelete && condition.isNone && random.chance(0.9)
         let request = SetRequest(
             key: key,
             value: value,
             ttlMilliseconds: Int64(life),
             condition: condition,
-            withVersion: true
+            withVersion: !mayReplicate
         )
         let begin = cluster.instant()
         underWay += 1
@@ -125,43 +133,49 @@ final class SimulatedLoad {
             underWay -= 1
             counts.writes += 1
             let value = Contents.summary(of: value)
-            let action = Operation.Action.write(isDelete ? nil : value, expected)
+            var operation = Operation(
+                client: name,
+                key: key,
+                action: .write(isDelete ? nil : value, expected),
+                ttlMilliseconds: UInt64(life),
+                span: Span(begin, cluster.instant())
+            )
+            if client.numbersCalls {
+                operation.call = Operation.Call(
+                    series: client.name,
+                    end: operation.span.end,
+                    isReplicated: mayReplicate
+                )
+            }
             switch end {
             case .done(let version):
                 counts.writeGap = max(counts.writeGap, cluster.awake - counts.lastWrite)
                 counts.lastWrite = cluster.awake
-                if !isDelete { values[version] = value }
-                record(name, key, action, begin, life: life)
+                if isDelete || version.isNone { break }
+                values[key, default: [:]][version] = value
+                operation.version = version.rawValue
             case .conditionFailed(let version):
-                if version.isNone { record(name, key, .read(nil), begin) }
-                if let found = values[version] { record(name, key, .read(found), begin) }
+                operation.outcome = .failed
+                if version.isNone { recordRead(name, key, nil, version, begin) }
+                if let found = values[key]?[version] { recordRead(name, key, found, version, begin) }
             case .unknown:
                 counts.unknownWrites += 1
-                record(name, key, action, begin, .unknown, life: life)
+                (operation.outcome, operation.span.end) = (.unknown, Span.never)
             case .failed:
                 counts.failedWrites += 1
-                record(name, key, action, begin, .failed, life: life)
+                operation.outcome = .failed
             }
+            record(operation)
             done()
         }
     }
 
-    private func record(
-        _ name: String,
-        _ key: [UInt8],
-        _ action: Operation.Action,
-        _ begin: UInt64,
-        _ outcome: Operation.Outcome = .done,
-        life: Int = 0
-    ) {
-        let operation = Operation(
-            client: name,
-            key: key,
-            action: action,
-            ttlMilliseconds: UInt64(life),
-            outcome: outcome,
-            span: Span(begin, outcome == .unknown ? Span.never : cluster.instant())
-        )
+    private func recordRead(_ name: String, _ key: [UInt8], _ value: [UInt8]?, _ version: Version, _ begin: UInt64) {
+        let span = Span(begin, cluster.instant())
+        record(Operation(client: name, key: key, action: .read(value), span: span, version: version.rawValue))
+    }
+
+    private func record(_ operation: Operation) {
         operations.append(operation)
         cluster.log("\(operation)")
     }

@@ -6,7 +6,6 @@ package import KVService
 package import KVSharding
 internal import KVStorage
 package import KVWire
-internal import Synchronization
 
 /// One simulated server: a real node and one handler; a crash loses both.
 package final class SimulatedProcess {
@@ -21,6 +20,8 @@ package final class SimulatedProcess {
     /// What to call when the connection is lost, for each request that is not answered.
     private var calls: [Int: () -> Void] = [:]
     private var lastCall = 0
+    /// When the loop runs its next pass, by the steady clock.
+    private var nextPass = UInt64.max
     private let surroundings: any Surroundings
     private let pool: MemoryPool
     private let answers = Answers()
@@ -63,7 +64,7 @@ package final class SimulatedProcess {
             pool: pool,
             serverVersion: "simulated",
             times: times,
-            ablations: ablations,
+            ablations: Ablations(ablations),
             bucketCount: Self.bucketCount,
             log: data?.log,
             found: data?.found,
@@ -72,6 +73,7 @@ package final class SimulatedProcess {
             report: report
         )
         handler = node.makeHandler(answers: answers)
+        answers.onWake = { [unowned self] in planPass() }
     }
 
     /// Has the handler answer an encoded request, at once or later.
@@ -82,6 +84,7 @@ package final class SimulatedProcess {
         _ request: Request,
         connection: UInt64,
         from cluster: ClusterIdentity? = nil,
+        isRouted: Bool = false,
         timeoutMilliseconds: UInt64,
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
@@ -99,19 +102,45 @@ package final class SimulatedProcess {
         }
         output.clear()
         request.encoded().withUnsafeBytes { payload in
-            let frame = RequestFrame(
+            var frame = RequestFrame(
                 method: Request.method,
                 requestID: number,
                 timeoutMilliseconds: UInt32(clamping: timeoutMilliseconds),
                 payload: payload,
                 connection: connection
             )
+            frame.isRouted = isRouted
+            handler.beginPass()
+            guard Request.method.isShort else {
+                let answer = handler.begin(frame, now: now, output: output)
+                while answer?.step(now: now, output: output) == false {}
+                return
+            }
             withUnsafePointer(to: frame) { frame in
                 let frames = UnsafeBufferPointer(start: frame, count: 1)
                 _ = handler.handle(frames, now: now, outputLimit: 1, output: output)
             }
         }
+        planPass()
         if output.count > 0 { answers.take(Array(output.bytes)) }
+    }
+
+    /// The loop ends a pass, after all that is due at that moment.
+    func planPass(in milliseconds: UInt64 = 0) {
+        let time = now + milliseconds
+        guard time < nextPass else { return }
+        nextPass = time
+        surroundings.after(milliseconds: milliseconds) { [pass = Pass(process: self)] in pass.process?.endPass(time) }
+    }
+
+    private struct Pass: @unchecked Sendable { weak var process: SimulatedProcess? }
+
+    private func endPass(_ time: UInt64) {
+        guard time == nextPass else { return }
+        nextPass = .max
+        let wait = handler.endPass(now: now)
+        // Time must go on, also for a handler that always has work. Each tick brings a pass.
+        if wait < 60 { planPass(in: UInt64(max(1, wait))) }
     }
 
     /// By the steady clock.
@@ -154,6 +183,7 @@ package final class SimulatedProcess {
     func forgetWaiting() {
         (backlog, calls) = ([], [:])
         answers.forget()
+        answers.onWake = {}
     }
 
     /// Runs `body` at once, or when the process goes on.
@@ -175,30 +205,31 @@ package final class SimulatedProcess {
 }
 
 /// Hands answers to those who asked, whether they come with their batch or later.
-private final class Answers: LateAnswers {
-    private struct Waiting: @unchecked Sendable {
-        let take: (FrameHeader, [UInt8]) -> Void
-    }
+private final class Answers: LateAnswers, @unchecked Sendable {
+    private var waiting: [UInt32: (FrameHeader, [UInt8]) -> Void] = [:]
+    var onWake: () -> Void = {}
 
-    private let waiting = Mutex<[UInt32: Waiting]>([:])
+    func expect(_ request: UInt32, _ take: @escaping (FrameHeader, [UInt8]) -> Void) { waiting[request] = take }
 
-    func expect(_ request: UInt32, _ take: @escaping (FrameHeader, [UInt8]) -> Void) {
-        let entry = Waiting(take: take)
-        waiting.withLock { $0[request] = entry }
-    }
+    func forget() { waiting = [:] }
 
-    func forget() { waiting.withLock { $0 = [:] } }
+    func wake() { onWake() }
 
     func send(_ answer: LateAnswer) { take(answer.frames) }
 
+    func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64) { take(Array(frame)) }
+
     func take(_ bytes: [UInt8]) {
-        let (header, body) = bytes.withUnsafeBytes { bytes -> (FrameHeader, [UInt8]) in
-            guard case .frame(let header, let body) = FrameParser.next(bytes, maxPayloadBytes: 1 << 30) else {
-                preconditionFailure("a handler answers with frames")
+        var rest = bytes[...]
+        while !rest.isEmpty {
+            let (header, body) = rest.withUnsafeBytes { bytes -> (FrameHeader, [UInt8]) in
+                guard case .frame(let header, let body) = FrameParser.next(bytes, maxPayloadBytes: 1 << 30) else {
+                    preconditionFailure("a handler answers with frames")
+                }
+                return (header, Array(body))
             }
-            return (header, Array(body))
+            rest = rest.dropFirst(FrameHeader.byteCount + body.count)
+            waiting.removeValue(forKey: header.requestID)?(header, body)
         }
-        let entry = waiting.withLock { $0.removeValue(forKey: header.requestID) }
-        entry?.take(header, body)
     }
 }

@@ -37,7 +37,10 @@ final class SimulatedSurroundings: Surroundings, @unchecked Sendable {
     ) {
         let (asker, timeout) = (cluster.living(name, process), UInt64(timeoutMilliseconds))
         cluster.send(request, from: name, as: asker, to: node, timeoutMilliseconds: timeout) { result in
-            self.then { completion(result) }
+            self.then {
+                completion(result)
+                self.cluster.living(self.name, self.process)?.planPass()
+            }
         }
     }
 

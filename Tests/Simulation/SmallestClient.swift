@@ -1,15 +1,18 @@
 internal import KVCore
-internal import KVHistory
 internal import KVWire
 
-/// The smallest client of proto/PROTOCOL.md: names neither view nor version, and any node does the rest.
+/// A client that knows no shards and no views: it asks any node, which does the rest.
 final class SmallestClient: StoreClient {
     let name: String
+    let numbersCalls = false
+    let replicatesSets = false
+    private let kind: Scenario.SmallClient
     private let cluster: SimulatedCluster
     private let nodes: [String]
 
-    init(_ name: String, cluster: SimulatedCluster, nodes: [String]) {
+    init(_ name: String, _ kind: Scenario.SmallClient, cluster: SimulatedCluster, nodes: [String]) {
         self.name = name
+        self.kind = kind
         self.cluster = cluster
         self.nodes = nodes
     }
@@ -17,12 +20,9 @@ final class SmallestClient: StoreClient {
     func get(_ key: [UInt8], timeoutMilliseconds: UInt64, _ done: @escaping (GetResponse?) -> Void) {
         let deadline = cluster.now + timeoutMilliseconds
         func ask() {
-            let request = GetRequest(key: key, withMetadata: true)
-            let node = nodes.randomElement(using: &cluster.random)!
             let left = deadline - min(deadline, cluster.now)
             if left == 0 { return done(nil) }
-            cluster.send(request, from: name, to: node, timeoutMilliseconds: min(left, timeoutMilliseconds / 4)) {
-                [self] result in
+            send(GetRequest(key: key, withMetadata: true), min(left, timeoutMilliseconds / 4)) { [self] result in
                 if case .success(let response) = result { return done(response) }
                 cluster.after(5, ask)
             }
@@ -30,30 +30,55 @@ final class SmallestClient: StoreClient {
         ask()
     }
 
+    /// With an id it sends the same call until that is answered. Without one it gives up when it is in doubt.
     func write(_ request: SetRequest, isDelete: Bool, timeoutMilliseconds: UInt64, _ done: @escaping (WriteEnd) -> Void)
     {
         let deadline = cluster.now + timeoutMilliseconds
+        var request = request
+        var isInDoubt = false
+        if kind.hasIDs { request.call = newCall(began: cluster.wall(name)) }
         func ask() {
-            let node = nodes.randomElement(using: &cluster.random)!
             let left = deadline - min(deadline, cluster.now)
-            if left == 0 { return done(.failed) }
-            func ended(_ result: Result<MutationResponse, RPCError>) {
-                switch result {
-                case .success(let response):
-                    done(response.isConditionFailed ? .conditionFailed(response.current) : .done(response.version))
-                case .failure(let error)
-                where error.code == .unknown || error.code == .deadlineExceeded || error.reason == .indeterminate:
-                    done(.unknown)
-                case .failure: cluster.after(5, ask)
+            if left == 0 { return done(isInDoubt ? .unknown : .failed) }
+            let wait = kind.hasIDs ? min(left, timeoutMilliseconds / 4) : left
+            guard isDelete else { return send(request, wait, ended) }
+            send(DeleteRequest(key: request.key, call: request.call, condition: request.condition), wait, ended)
+        }
+        func ended(_ result: Result<MutationResponse, RPCError>) {
+            switch result {
+            case .success(let response):
+                done(response.isConditionFailed ? .conditionFailed(response.version) : .done(response.version))
+            case .failure(let error):
+                if error.code == .deadlineExceeded || error.reason == .indeterminate { isInDoubt = true }
+                if error.code == .unknown || isInDoubt && (!kind.hasIDs || error.reason == .tooOld) {
+                    return done(.unknown)
                 }
-            }
-            if isDelete {
-                let request = DeleteRequest(key: request.key, condition: request.condition)
-                cluster.send(request, from: name, to: node, timeoutMilliseconds: left, ended)
-            } else {
-                cluster.send(request, from: name, to: node, timeoutMilliseconds: left, ended)
+                if kind.hasIDs, error.reason == .tooOld {
+                    request.call = newCall(began: max(error.serverTimeMilliseconds, error.callFloorMilliseconds + 1))
+                }
+                cluster.after(5, ask)
             }
         }
         ask()
+    }
+
+    private func newCall(began: UInt64) -> CallID {
+        CallID(client: cluster.random.next() | 1, number: 0, firstOpen: 0, began: began)
+    }
+
+    private func send<Request: RequestMessage>(
+        _ request: Request,
+        _ timeoutMilliseconds: UInt64,
+        _ done: @escaping (Result<Request.Response, RPCError>) -> Void
+    ) {
+        let node = nodes.randomElement(using: &cluster.random)!
+        cluster.send(
+            request,
+            from: name,
+            to: node,
+            isRouted: kind.isRouted,
+            timeoutMilliseconds: timeoutMilliseconds,
+            done
+        )
     }
 }

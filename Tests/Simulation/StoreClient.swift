@@ -1,15 +1,19 @@
-internal import KVCore
-internal import KVHistory
-internal import KVWire
+package import KVCore
+package import KVWire
 
 /// The calls that a load makes.
-protocol StoreClient: AnyObject {
+package protocol StoreClient: AnyObject {
     var name: String { get }
+    /// It numbers its calls, so that a later one closes the earlier ones.
+    var numbersCalls: Bool { get }
+    /// It sends plain Sets to all replicas.
+    var replicatesSets: Bool { get }
     func get(_ key: [UInt8], timeoutMilliseconds: UInt64, _ done: @escaping (GetResponse?) -> Void)
     func write(_ request: SetRequest, isDelete: Bool, timeoutMilliseconds: UInt64, _ done: @escaping (WriteEnd) -> Void)
 }
 
-enum WriteEnd {
+package enum WriteEnd: Hashable {
+    /// With the version, if the request asked for it.
     case done(Version)
     /// With the version that was in place; `.none` = there was no value.
     case conditionFailed(Version)
