@@ -8,7 +8,8 @@
 # delete, compare and set, and increment. For N seconds it kills, ends, stops and restarts servers, cuts and slows the
 # ways between them, moves their clocks, and changes the shard map. Then every node has to serve again, and the whole
 # history has to be linearizable (docs/testing.md). It makes K histories, J at a time, with the seeds from S on. The
-# seed decides what is done, and when.
+# seed decides what is done, and when. With an odd seed the clients send Sets to all replicas; with a multiple of 3 the
+# servers have two threads.
 #
 # --etcd   The registry is a real etcd, which is stopped, killed and compacted.
 # --disks  All writes are durable. Disks fill up, and power cuts drop what was not flushed: one of all nodes for every
@@ -18,7 +19,7 @@
 # history and logs are in DIRECTORY (chaos-failures), and a line says how to run it again. --result adds a line to a
 # page of docs/results.
 #
-# --unsafe-off makes the servers break a rule (lease, versions, committed, …): the check then has to find violations.
+# --unsafe-off makes the servers break a rule (lease, hold-read, call-table, …): the check then has to find violations.
 # --pause N is the longest that a caller waits between two calls, in milliseconds. --show-schedule says what would
 # happen, and does nothing. SHARDKV_BINARY=PROGRAM tests that program instead of building one.
 set -euo pipefail
@@ -31,6 +32,12 @@ install_missing cc:gcc
 case " $* " in *" --etcd "*) (cd "$root" && provide_etcd) ;; esac
 
 build=(swift build --package-path "$root" -c release)
+# Only a build of its own has the switches of the rules.
+case " $* " in *" --unsafe-off"*)
+    export SHARDKV_ABLATIONS=1
+    build+=(--scratch-path "$root/.build/ablations")
+    ;;
+esac
 "${build[@]}" --product Chaos >&2
 directory=$("${build[@]}" --show-bin-path)
 if [ -z "${SHARDKV_BINARY:-}" ]; then

@@ -40,7 +40,7 @@ final class ChaosCluster: Sendable {
         let registry = etcd?.location ?? directory.appendingPathComponent("registry").path
         servers = try Dictionary(
             uniqueKeysWithValues: proxies.map {
-                ($0, try ServerProcess(node: $0, setup, mode, registry: registry, proxy: $1, directory: directory))
+                ($0, try ServerProcess(node: $0, setup, scenario, registry: registry, proxy: $1, directory: directory))
             }
         )
         statusLog = directory.appendingPathComponent("status.txt")

@@ -64,7 +64,7 @@ struct ChaosTotals {
             ("unknown writes", writes.count { $0.outcome == .unknown }),
             ("failed reads", failedReads),
             ("unchecked reads", report.doubtfulReads),
-            ("losses", report.history.losses.count),
+            ("losses", report.history.losses.count { $0.remains != .all }),
         ] { counts[name, default: 0] += count }
         for (kind, count) in report.counts where kind != RecordingStore.failedReads {
             faults[kind, default: 0] += count

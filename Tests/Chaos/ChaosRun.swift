@@ -19,7 +19,7 @@ struct ChaosRun {
     let directory: URL
 
     func run() async throws -> ChaosReport {
-        let recorder = Recorder(shardCount: scenario.series.maps[0].count)
+        let recorder = Recorder(shardCount: scenario.series.maps[0].count, hasDisks: scenario.mode.hasDisks)
         let cluster = try await ChaosCluster(
             scenario,
             setup,
@@ -58,6 +58,7 @@ struct ChaosRun {
             var configuration = ShardKVClient.Configuration(shardMap: source)
             configuration.timeout = .seconds(Self.callSeconds)
             configuration.hedging = number == 1
+            configuration.replicatesSets = scenario.replicatesSets
             return try ShardKVClient(configuration: configuration)
         }
     }
@@ -68,7 +69,13 @@ struct ChaosRun {
         try await withThrowingTaskGroup { group in
             for (index, client) in clients.enumerated() {
                 for number in 1...Scenario.callersPerClient {
-                    let store = RecordingStore(store: client, caller: "c\(index + 1).\(number)", recorder: recorder)
+                    let store = RecordingStore(
+                        store: client,
+                        caller: "c\(index + 1).\(number)",
+                        recorder: recorder,
+                        series: "c\(index + 1)",
+                        replicatesSets: scenario.replicatesSets
+                    )
                     let random = SeededRandom.stream(UInt64(100 * (index + 1) + number), of: scenario.seed)
                     let pause = pauseMilliseconds
                     group.addTask { [contents = scenario.contents] in

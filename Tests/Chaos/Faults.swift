@@ -80,7 +80,7 @@ struct Faults {
             try cluster.publish(number)
         case .clock(let node, let seconds, let milliseconds):
             let begin = recorder.now
-            defer { if cluster.scenario.mode.hasDisks { recorder.addWrongClock(by: seconds, since: begin) } }
+            defer { recorder.addWrongClock(by: seconds, since: begin) }
             return try await set(.clockOffsetSeconds, to: seconds, on: [node], for: milliseconds)
         case .fullDisk(let nodes, let milliseconds): return try await set(.isFull, to: 1, on: nodes, for: milliseconds)
         case .stopEtcd(let milliseconds):

@@ -27,8 +27,6 @@ extension History {
 }
 
 extension Operation {
-    var isWrite: Bool { if case .write = action { true } else { false } }
-
     fileprivate func mayLeave(_ seen: [UInt8]?) -> Bool {
         guard case .write(let value, _) = action else { return false }
         return value == seen || seen == nil && ttlMilliseconds > 0

@@ -3,7 +3,7 @@ internal import KVRegistry
 internal import KVSharding
 internal import Synchronization
 
-/// Sees in the registry when a shard begins empty, because all that had it have ended.
+/// Sees in the registry when a shard has lost its memory, because all that had it have ended.
 final class LossWatch: Sendable {
     private let registry: any Registry
     private let recorder: Recorder
@@ -38,13 +38,17 @@ final class LossWatch: Sendable {
 
     private func take(_ view: ShardView, of shard: Int, _ state: inout State) {
         defer { state.views[shard] = view }
-        guard let old = state.views[shard], view.began != old.began else { return }
-        if hasDisks { return state.faults.append("shard \(shard) began empty though its records were on disks") }
+        guard let old = state.views[shard], view.memorySince != old.memorySince else { return }
+        let isEmpty = view.began != old.began
+        if hasDisks, isEmpty {
+            return state.faults.append("shard \(shard) began empty though its records were on disks")
+        }
         // Not all of them need have ended just now: a view in between may have been missed.
         let ends = old.replicas.compactMap { state.ends[$0.node] }
         guard let first = ends.min() else {
-            return state.faults.append("shard \(shard) began empty though none of its replicas had ended: \(old)")
+            return state.faults.append("shard \(shard) lost its memory though none of its replicas had ended: \(old)")
         }
-        recorder.add(Loss(shard: shard, span: Span(first, recorder.now), leavesOlder: !view.recovering.isEmpty))
+        let remains: Loss.Remains = !isEmpty ? .all : view.recovering.isEmpty ? .nothing : .older
+        recorder.add(Loss(shard: shard, span: Span(first, recorder.now), remains: remains))
     }
 }

@@ -8,23 +8,22 @@ final class Recorder: Sendable {
         var history = History()
         var counts: [String: Int] = [:]
         var crashes: [Span] = []
-        /// When a disk may have had deadlines by a wrong clock, and by how much.
+        /// When a clock was wrong, or a disk had deadlines by it, and by how much.
         var wrongClocks: [(span: Span, milliseconds: UInt64)] = []
         var notes: [String] = []
         var load = Span(0, 0)
         var doneWrites = 0
-        /// Whose value a version is.
-        var values: [Entry.Version: [UInt8]] = [:]
+        /// For each key, whose value a version is.
+        var values: [[UInt8]: [Entry.Version: [UInt8]]] = [:]
     }
 
     private let state = Mutex(State())
+    private let hasDisks: Bool
     private let started = ContinuousClock.now
 
-    init(shardCount: Int) {
-        state.withLock { state in
-            state.history.shardCount = shardCount
-            state.history.expiryTolerance.milliseconds = 100
-        }
+    init(shardCount: Int, hasDisks: Bool) {
+        self.hasDisks = hasDisks
+        state.withLock { $0.history.shardCount = shardCount }
     }
 
     /// Microseconds since the run's begin.
@@ -33,13 +32,21 @@ final class Recorder: Sendable {
         return UInt64(seconds) * 1_000_000 + UInt64(attoseconds / 1_000_000_000_000)
     }
 
-    /// A process that ends with wrong deadlines on its disk moves times to live by the error of its clock.
+    /// A process that ends with wrong deadlines on its disk moves times to live by the error of its clock. A clock
+    /// that was wrong by more than 5 s may let a call count twice after a later loss of memory.
     var history: History {
         state.withLock { state in
             var history = state.history
             for (span, error) in state.wrongClocks
-            where state.crashes.contains(where: { !$0.precedes(span) && !span.precedes($0) }) {
-                history.expiryTolerance.milliseconds += error
+            where hasDisks && state.crashes.contains(where: { !$0.precedes(span) && !span.precedes($0) }) {
+                history.expiryTolerance.earlyMilliseconds += error
+                history.expiryTolerance.lateMilliseconds += error
+            }
+            for (index, loss) in history.losses.enumerated() {
+                // The shard sets its floor a moment after its view was written.
+                history.losses[index].repeatsCalls = state.wrongClocks.contains {
+                    $0.milliseconds > 5000 && $0.span.begin < loss.span.end + 3_000_000
+                }
             }
             return history
         }
@@ -79,6 +86,9 @@ final class Recorder: Sendable {
     func add(crash: Span) { state.withLock { $0.crashes.append(crash) } }
     func add(_ loss: Loss) { state.withLock { $0.history.losses.append(loss) } }
     func count(_ what: String) { state.withLock { $0.counts[what, default: 0] += 1 } }
-    func remember(_ entry: Entry) { state.withLock { $0.values[entry.version] = entry.value } }
-    func value(of version: Entry.Version) -> [UInt8]? { state.withLock { $0.values[version] } }
+    func remember(_ entry: Entry, of key: [UInt8]) {
+        state.withLock { $0.values[key, default: [:]][entry.version] = entry.value }
+    }
+
+    func value(of key: [UInt8], at version: Entry.Version) -> [UInt8]? { state.withLock { $0.values[key]?[version] } }
 }

@@ -10,6 +10,10 @@ struct Scenario {
     let contents: Contents
     /// Each process that dies was ready before, and so were all others. Disks need no such care.
     let isCareful: Bool
+    /// The clients send plain Sets to all replicas: in every second history.
+    var replicatesSets: Bool { seed % 2 == 1 }
+    /// The event loops of each server: two in every third history.
+    var threads: Int { seed % 3 == 0 ? 2 : 1 }
     /// The maps, in their order.
     let series: MapSeries
     let events: [Event]
@@ -42,7 +46,10 @@ struct Scenario {
 
     /// For people: everything that the seed decided.
     var lines: [String] {
-        ["seed \(seed), \(milliseconds) ms, \(mode), \(contents)\(isCareful ? ", careful" : "")"]
+        [
+            "seed \(seed), \(milliseconds) ms, \(mode), \(contents)\(isCareful ? ", careful" : "")",
+            "\(threads) threads\(replicatesSets ? ", replicating clients" : "")",
+        ]
             + series.maps.enumerated().map { index, owners in
                 "map \(index + 1): \(owners.map { $0.joined(separator: ",") }.joined(separator: " | "))"
             }

@@ -21,9 +21,9 @@ final class ServerProcess: Sendable {
     private let log: URL
     private let state = Mutex(State())
 
-    init(node: String, _ setup: Setup, _ mode: Mode, registry: String, proxy: Proxy, directory: URL) throws {
+    init(node: String, _ setup: Setup, _ scenario: Scenario, registry: String, proxy: Proxy, directory: URL) throws {
         self.node = node
-        self.mode = mode
+        mode = scenario.mode
         self.proxy = proxy
         machine = try Machine(directory: directory.appending(path: node), setup)
         log = directory.appending(path: "\(node).log")
@@ -31,6 +31,7 @@ final class ServerProcess: Sendable {
             [
                 setup.binary, "server", "--shardmap", directory.appending(path: "map.json").path, "--node", node,
                 "--registry", registry, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0",
+                "--threads", "\(scenario.threads)",
             ] + (mode.hasDisks ? ["--data-dir", machine.data.path] : []) + setup.serverOptions
     }
 
