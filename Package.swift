@@ -137,6 +137,13 @@ let package = Package(
             ],
             swiftSettings: settings
         ),
+        // The Swift client as a user's program calls it, for Benchmarks/measure.
+        .executableTarget(
+            name: "client-benchmark",
+            dependencies: ["ShardKV"],
+            path: "Benchmarks/Sources/client-benchmark",
+            swiftSettings: settings
+        ),
 
         // Tests
         .target(name: "ConformanceVectors", path: "Tests/ConformanceVectors", swiftSettings: settings),

@@ -28,8 +28,7 @@ static void expect(int holds, const char *what, const char *where, int line) {
 static uint8_t pattern[1024];
 
 static RequestContext context(void) {
-    return (RequestContext){ .pattern = pattern, .view = 0x1122334455667788, .writer = 77, .now = 1700000000000,
-                             .ttl_milliseconds = 5000 };
+    return (RequestContext){ .pattern = pattern, .view = 0x1122334455667788, .ttl_milliseconds = 5000 };
 }
 
 static void test_keys(void) {
@@ -38,6 +37,9 @@ static void test_keys(void) {
     EXPECT(memcmp(key, "key-abcdef012345", KEY_BYTES) == 0);
     write_key(255, key);
     EXPECT(memcmp(key, "key-0000000000ff", KEY_BYTES) == 0);
+
+    // FNV-1 of "key-0000000000ff".
+    EXPECT(shard_of_key(255, 1000003) == 0x50a98f0b % 1000003);
 
     uint8_t value[100];
     write_value(7, pattern, 100, value);
@@ -129,6 +131,11 @@ static void test_histogram(void) {
     EXPECT(histogram_bucket(UINT64_MAX) == HISTOGRAM_BUCKETS - 1);
 }
 
+static bool is_call(const Kv__CallId *found, const CallId *call) {
+    return found != NULL && found->client == call->client && found->number == call->number
+        && found->first_open == call->first_open && found->began_ms == call->began_milliseconds;
+}
+
 static void test_kv_requests(void) {
     uint8_t frame[2048];
     uint8_t key[KEY_BYTES];
@@ -144,24 +151,22 @@ static void test_kv_requests(void) {
     size_t count = protocol_kv.encode(&shared, &get, frame);
     EXPECT(count == sizeof golden && memcmp(frame, golden, count) == 0);
 
-    Request set = { .operation = OPERATION_SET, .id = 1, .key = 3, .value_bytes = 300 };
+    CallId call = { .client = 77, .number = 300, .first_open = 290, .began_milliseconds = 1700000000000 };
+    Request set = { .operation = OPERATION_SET, .id = 1, .key = 3, .value_bytes = 300, .call = call };
     count = protocol_kv.encode(&shared, &set, frame);
     EXPECT(load32(frame) == count - 16 && frame[4] == 2 && load16(frame + 6) == 1 && load32(frame + 8) == 1);
     Kv__SetRequest *message = kv__set_request__unpack(NULL, count - 16, frame + 16);
     EXPECT(message != NULL && message->key.len == KEY_BYTES && memcmp(message->key.data, key, KEY_BYTES) == 0);
     EXPECT(message->value.len == 300 && is_value(3, pattern, 300, message->value.data));
-    EXPECT(message->view == shared.view && message->version_writer == 77);
-    EXPECT(message->version_time == shared.now << 16 && message->expires_at_ms == shared.now + 5000);
+    EXPECT(message->view == shared.view && is_call(message->call, &call));
     EXPECT(message->ttl_ms == 5000 && message->base.n_unknown_fields == 0);
-    uint64_t first_version = message->version_time;
     kv__set_request__free_unpacked(message, NULL);
 
-    Request removal = { .operation = OPERATION_DELETE, .id = 2, .key = 3 };
+    Request removal = { .operation = OPERATION_DELETE, .id = 2, .key = 3, .call = call };
     count = protocol_kv.encode(&shared, &removal, frame);
     Kv__DeleteRequest *deletion = kv__delete_request__unpack(NULL, count - 16, frame + 16);
     EXPECT(load16(frame + 6) == 2 && deletion != NULL && deletion->key.len == KEY_BYTES);
-    EXPECT(deletion->version_time == first_version + 1 && deletion->version_writer == 77);
-    EXPECT(deletion->view == shared.view);
+    EXPECT(deletion->view == shared.view && is_call(deletion->call, &call));
     EXPECT(deletion->base.n_unknown_fields == 0);
     kv__delete_request__free_unpacked(deletion, NULL);
 
@@ -201,15 +206,15 @@ static void test_kv_replies(void) {
     }
     EXPECT(drip_frame(3, 0, 0, frame).kind == REPLY_DONE);
 
-    Kv__SetResponse overtaken = KV__SET_RESPONSE__INIT;
-    overtaken.current_version_time = 1, overtaken.current_version_writer = 2;
-    EXPECT(drip_frame(3, 0, kv__set_response__pack(&overtaken, frame + 16), frame).kind == REPLY_SUPERSEDED);
-
     Kv__Error error = KV__ERROR__INIT;
     error.message = "no room", error.server_time_ms = 3;
     Reply reply = drip_frame(3, 0x0808, kv__error__pack(&error, frame + 16), frame);
     EXPECT(reply.kind == REPLY_ERROR && reply.count == 7 && memcmp(reply.bytes, "no room", 7) == 0);
     EXPECT(drip_frame(6, 0, kv__error__pack(&error, frame + 16), frame).kind == REPLY_ERROR);
+    Kv__View view = KV__VIEW__INIT;
+    view.shard = 1, error.view = &view, error.call_floor_ms = 4;
+    reply = drip_frame(3, 0x0309, kv__error__pack(&error, frame + 16), frame);
+    EXPECT(reply.kind == REPLY_TOO_OLD && reply.server_milliseconds == 3 && reply.floor_milliseconds == 4);
 
     Kv__Hello hello = KV__HELLO__INIT;
     hello.node = "n1";

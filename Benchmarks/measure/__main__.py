@@ -1,7 +1,7 @@
 """Measures ShardKV, and compares it with other servers.
 
 A command prints a page of Markdown; --save also writes it to docs/results. What is missing is installed or built first.
-SHARDKV_BINARY=PROGRAM measures that program instead of building one.
+SHARDKV_BINARY=PROGRAM measures that program instead of building one; so does CLIENT_BENCHMARK_BINARY=PROGRAM.
 """
 
 from __future__ import annotations

@@ -7,15 +7,16 @@ import re
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
 from machines import Machines
 from processes import Process, cores_for, flags, free_port
-from programs import ROOT, MeasureError, call, shardkv
-from servers import Server
-from wire import GET_VIEW, Connection, decode, encode
+from programs import ROOT, MeasureError, c_program, call, messages, shardkv
+from servers import Server, listed
+from wire import GET_VIEW, Connection
 
 Owners = dict[str, list[str]]
 """Of each shard, numbered from 1, the nodes that hold it."""
@@ -42,27 +43,32 @@ class Cluster:
         size: int,
         owners: Owners,
         threads: int = 0,
-        program: Command = (),
+        program: Command | dict[str, Command] = (),
         machines: Machines | None = None,
-        release: str = "",
+        delay_microseconds: int = 0,
         **options: object,
     ) -> None:
         """With `threads`, servers have cores of their own. `program` runs `shardkv`; the options are the servers'.
 
-        An option that is a dict has a value for each node. `release` is another program for servers and commands.
+        A program or option that is a dict has a value for each node. The delay is that of each way between all hosts.
         """
-        self._shardkv, self._options = release or shardkv(), {"threads": threads or 1, **options}
-        self._machines = machines
+        self._program, self._options = program or [shardkv()], {"threads": threads or 1, **options}
+        self._machines, self._delay = machines, delay_microseconds
         self.owners, self.ports = owners, {f"n{number + 1}": free_port() for number in range(size)}
         self._cores, self._load_cores = cores_for(threads) if threads else ([], [])
-        self._command = [*(program or [self._shardkv]), "server"]
 
     def __enter__(self) -> Cluster:
         with ExitStack() as stack:
             self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shardkv-measure.")))
             self.hosts = {node: self._machines.add(node) for node in self.ports} if self._machines else {}
             if self._machines:
-                self._command += ["--insecure", "--registry", self._machines.registry(self.folder)]
+                self._options |= {"insecure": True, "registry": self._machines.registry(self.folder)}
+            if self._delay:
+                # The map names a relay before each server, so that every connection passes through one.
+                behind = {node: free_port() for node in self.ports}
+                self._options["listen"] = {node: f"127.0.0.1:{port}" for node, port in behind.items()}
+                pairs = [port for node in behind for port in (self.ports[node], behind[node])]
+                stack.enter_context(Process(c_program("delay-relay"), self._delay, *pairs))
             self.map = self.write_map("servers", self.ports)
             self.nodes: dict[str, Server] = {}
             self._stack = stack
@@ -90,9 +96,15 @@ class Cluster:
 
     def start(self, node: str) -> None:
         place = self._machines.on(node) if self._machines else []
-        own = flags({name: value[node] if isinstance(value, dict) else value for name, value in self._options.items()})
-        process = Process(*place, *self._command, *own, "--shardmap", self.map, "--node", node, cores=self._cores)
-        self.nodes[node] = Server(self._stack.enter_context(process), "kv", self.ports[node], self._load_cores)
+
+        def own(value: Any) -> Any:
+            return value[node] if isinstance(value, dict) else value
+
+        options = {name: own(value) for name, value in self._options.items()} | {"shardmap": self.map, "node": node}
+        process = Process(*place, *own(self._program), "server", *flags(options), cores=self._cores)
+        # Writes name no view where the node may have to forward them.
+        routing = {"shards": len(self.owners), "view": int(len(self.ports) == 1)}
+        self.nodes[node] = Server(self._stack.enter_context(process), "kv", self.ports[node], self._load_cores, routing)
 
     def stop(self, node: str) -> None:
         """As an operator does: the node hands its shards over, and ends."""
@@ -117,13 +129,20 @@ class Cluster:
         self.command("status", "--wait-ready", 300)
 
     def command(self, *words: object) -> str:
-        return call(self._shardkv, *words, "--shardmap", self.map)
+        return call(shardkv(), *words, "--shardmap", self.map)
 
     def view(self, shard: str) -> tuple[int, str]:
         """The number of a shard's view, and its primary."""
         with Connection(self.ports[self.owners[shard][0]], GET_VIEW) as connection:
-            view = decode(connection.call([encode({1: int(shard)})])[0])
-        return view[2], decode(view[3])[1].decode()
+            request = messages().GetViewRequest(shard=int(shard)).SerializeToString()
+            view = messages().View.FromString(connection.call([request])[0])
+        return view.epoch, view.members[0].node
+
+    def routed(self) -> Server:
+        """For a load whose clients know the views: they send writes to the primaries, and Gets to all nodes."""
+        primaries = listed(self.ports[self.view(shard)[1]] for shard in self.owners)
+        routing = {"primaries": primaries, "replicas": listed(self.ports.values()), "view": 1}
+        return replace(self.nodes["n1"], routing=routing)
 
     def keys(self) -> tuple[set[str], set[str]]:
         """Those that all owners of their shard have, and those of which they do not have the same."""

@@ -8,7 +8,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from cluster import one_node
+from cluster import Cluster, in_a_ring, one_node
 from processes import Process
 from programs import ROOT, c_program
 from samples import in_turns, ratios, spread
@@ -57,6 +57,13 @@ class GeneratorTests(unittest.TestCase):
             odd = {"distribution": "sequential", "first": 1, "stride": 2}
             self.expect(server, 0, '"ops":50,', **odd, value_bytes=65536, requests=50)
 
+    def test_writes_find_their_primaries_behind_a_delay(self) -> None:
+        """A node refuses a write that names a view, unless it is the primary."""
+        with Cluster(3, in_a_ring(3, shards=6, replicas=3), delay_microseconds=500) as cluster:
+            self.expect(cluster.routed(), 0, '"ops":300,', "load", keys=300, depth=16)
+            self.expect(cluster.routed(), 0, '"ops":300,', keys=300, get_percent=50, depth=16, requests=300)
+            self.expect(cluster.nodes["n1"], 1, "failed", "load", keys=300, view=1)
+
     def test_a_mix_reads_the_keys_that_it_writes(self) -> None:
         with one_node() as server:
             self.expect(server, 1, "not found", keys=10, get_percent=50, requests=1000)
@@ -78,7 +85,7 @@ class FigureTests(unittest.TestCase):
             ["expiry", "--only=sets", "--rounds=1", "--seconds=0.05"],
             ["isolation", "--only=status", "--seconds=0.05"],
             ["tls", "--only=cpu", "--rounds=1", "--seconds=0.05"],
-            ["replication", "--only=reads", "--seconds=0.05"],
+            ["replication", "--only=zipf", "--rounds=1", "--seconds=0.05"],
             ["moves", "--only=step"],
             ["protection", "--only=one-stops"],
             ["experiments", "--only=move", "--seconds=2"],

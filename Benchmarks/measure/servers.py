@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from processes import Process, cores_for, flags, free_port
@@ -25,11 +25,13 @@ class Server:
     protocol: str
     port: int
     cores: Sequence[int] = ()
+    routing: Mapping[str, object] = field(default_factory=dict)
+    """The generator's options that say what its clients know of shards and primaries."""
 
     def start(self, action: str, **options: object) -> Process:
         """Starts the load generator; `result` waits for what it measures."""
         generator = [c_program("load-generator"), action, "--protocol", self.protocol, "--port", self.port]
-        return Process(*generator, *flags(options), cores=self.cores)
+        return Process(*generator, *flags({**self.routing, **options}), cores=self.cores)
 
     def run(self, **options: object) -> Result:
         """One measured run, in which every reply is checked."""
@@ -56,6 +58,10 @@ def result(client: Process, accepts_errors: bool = False) -> Result:
         if measured["errors"] > 0 and not accepts_errors:
             raise MeasureError(f"{measured['errors']} requests failed: {measured.get('first_error')} {client.errors}")
         return measured
+
+
+def listed(ports: Iterable[int]) -> str:
+    return ",".join(map(str, ports))
 
 
 def command_of(peer: str, port: int, threads: int) -> tuple[str, list[object]]:

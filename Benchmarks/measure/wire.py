@@ -7,56 +7,15 @@ import struct
 from collections.abc import Sequence
 from typing import Any
 
-from programs import MeasureError
+from programs import MeasureError, messages
 
 SET, GET_SHARD_CONTENTS, GET_STATUS, GET_VIEW = 1, 3, 4, 6
-
-
-class Fixed64(int):
-    """A number that protobuf writes as 8 bytes."""
-
-
-def varint(number: int) -> bytes:
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
-
-
-def encode(fields: dict[int, Any]) -> bytes:
-    """A protobuf message, from its fields by number."""
-    message = b""
-    for number, value in fields.items():
-        if isinstance(value, bytes):
-            message += varint(number << 3 | 2) + varint(len(value)) + value
-        elif isinstance(value, Fixed64):
-            message += varint(number << 3 | 1) + value.to_bytes(8, "little")
-        else:
-            message += varint(number << 3) + varint(value)
-    return message
-
-
-def decode(message: bytes) -> dict[int, Any]:
-    """The fields by number; of a repeated one, the first."""
-    fields, place = dict[int, Any](), 0
-
-    def take(count: int) -> bytes:
-        nonlocal place
-        place += count
-        return message[place - count : place]
-
-    def number() -> int:
-        byte = take(1)[0]
-        return byte if byte < 128 else byte & 127 | number() << 7
-
-    while place < len(message):
-        field, kind = divmod(number(), 8)
-        value = Fixed64.from_bytes(take(8), "little") if kind == 1 else take(number()) if kind == 2 else number()
-        fields.setdefault(field, value)
-    return fields
 
 
 class Connection:
     """Calls one method at a port of 127.0.0.1, until the `with` ends."""
 
-    PREFACE = b"ShardKV\x01"
+    PREFACE = b"ShardKV\x02"
     HEADER, REQUEST, RESPONSE = struct.Struct("<IBxHI4x"), 2, 3
 
     def __init__(self, port: int, method: Any) -> None:
@@ -87,7 +46,7 @@ class Connection:
             length, kind, status, place = self.HEADER.unpack(self._read(self.HEADER.size))
             payload = self._read(length)
             if status != 0:
-                raise MeasureError(f"a request failed: {decode(payload)[1].decode()}")
+                raise MeasureError(f"a request failed: {messages().Error.FromString(payload).message}")
             if kind == self.RESPONSE:
                 answers[place] = payload
         return [answers[place] for place in range(len(requests))]

@@ -118,7 +118,7 @@ static bool server_answers(const Options *options) {
     int descriptor = connect_to(options->host, options->port);
     if (descriptor < 0) return false;
     setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &(struct timeval){ .tv_sec = 1 }, sizeof(struct timeval));
-    RequestContext context = { .now = milliseconds_since_1970() };
+    RequestContext context = { 0 };
     uint8_t request[64 + MAX_REQUEST_OVERHEAD], answer[4096];
     size_t count = options->protocol->preface_bytes;
     if (count > 0) memcpy(request, options->protocol->preface, count);

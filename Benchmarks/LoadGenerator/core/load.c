@@ -22,7 +22,12 @@ typedef struct {
     RequestContext context;
     KeyChooser keys;
     uint64_t random;
+    /// A client's connections stand together, in the order of the ports.
     Connection *connections;
+    /// For each client, how many of its requests wait for a reply.
+    uint32_t *in_flight;
+    /// Milliseconds since 1970.
+    uint64_t wall_time;
     int epoll;
     uint8_t *input;
     Phase phase;
@@ -52,14 +57,11 @@ static void count_error(Load *load, const char *what, const Waiting *request, co
 
 static void check(Load *load, const Waiting *request, const Reply *reply) {
     switch (reply->kind) {
+    case REPLY_TOO_OLD:
     case REPLY_ERROR: return count_error(load, "failed", request, reply);
     case REPLY_MISSING: return count_error(load, "not found", request, reply);
     case REPLY_DONE:
         if (request->operation == OPERATION_GET) count_error(load, "not found", request, reply);
-        return;
-    case REPLY_SUPERSEDED:
-        load->result->superseded++;
-        if (request->operation == OPERATION_GET) count_error(load, "answered as a write", request, reply);
         return;
     case REPLY_ECHO:
         if (reply->count != kv_reply_payload_bytes((Operation)request->operation, request->value_bytes)) {
@@ -77,31 +79,44 @@ static void check(Load *load, const Waiting *request, const Reply *reply) {
     }
 }
 
-/// A key near `key` that no other connection writes. Two connections that write one key at once overtake each other,
-/// and a write that comes too late is not stored: cheaper than what is to be measured.
-static uint64_t own_key(const Load *load, const Connection *connection, uint64_t key) {
-    uint64_t count = load->options->connections;
-    if (load->options->distribution != DISTRIBUTION_UNIFORM || load->options->keys < count) return key;
-    uint64_t own = key - key % count + (uint64_t)(connection - load->connections);
-    return own < load->options->keys ? own : own - count;
+static void encode(Load *load, Connection *connection, uint32_t id) {
+    const Waiting *waiting = &connection->ring[id & connection->ring_mask];
+    Request request = { .operation = (Operation)waiting->operation, .id = id, .key = waiting->key,
+                        .value_bytes = waiting->value_bytes };
+    const CallSeries *series = waiting->series;
+    if (series != NULL) {
+        uint64_t now = load->wall_time + series->clock_offset;
+        request.call = (CallId){ .client = connection->client, .number = waiting->call_number,
+                                 .first_open = series->closed + 1,
+                                 .began_milliseconds = now > series->floor ? now : series->floor + 1 };
+    }
+    uint8_t *bytes = buffer_reserve(&connection->output, request.value_bytes + MAX_REQUEST_OVERHEAD);
+    connection->output.end += load->protocol->encode(&load->context, &request, bytes);
 }
 
-static void issue(Load *load, Connection *connection, uint64_t started) {
+/// A client's next request. A write goes to the primary of its shard, a Get to any node.
+static void issue(Load *load, uint32_t client, uint64_t started) {
+    const Options *options = load->options;
     Operation operation = OPERATION_SET;
     if (load->options->command == COMMAND_DELETE) operation = OPERATION_DELETE;
     else if (load->options->get_percent == 100) operation = OPERATION_GET;
     else if (load->options->get_percent > 0
              && (int)random_below(&load->random, 100) < load->options->get_percent) operation = OPERATION_GET;
-    Request request = { .operation = operation, .id = connection->next, .key = choose_key(&load->keys) };
-    if (operation == OPERATION_SET) request.key = own_key(load, connection, request.key);
-    request.value_bytes = value_size(&load->options->value_sizes, request.key);
-
-    Waiting *place = &connection->ring[connection->next++ & connection->ring_mask];
-    *place = (Waiting){ .started = started, .key = request.key, .value_bytes = request.value_bytes,
+    uint64_t key = choose_key(&load->keys);
+    Waiting waiting = { .started = started, .key = key, .value_bytes = value_size(&options->value_sizes, key),
                         .operation = (uint8_t)operation, .is_waiting = true };
-    uint8_t *bytes = buffer_reserve(&connection->output, request.value_bytes + MAX_REQUEST_OVERHEAD);
-    connection->output.end += load->protocol->encode(&load->context, &request, bytes);
-    connection->waiting++;
+    Connection *connection = &load->connections[client * options->port_count];
+    if (operation != OPERATION_GET) {
+        uint32_t shard = shard_of_key(key, options->shards);
+        if (options->primaries != NULL) connection += options->primaries[shard];
+        waiting.series = &connection->series[shard];
+        waiting.call_number = ++waiting.series->begun;
+    } else if (options->port_count > 1) {
+        connection += random_below(&load->random, options->port_count);
+    }
+    connection->ring[connection->next & connection->ring_mask] = waiting;
+    encode(load, connection, connection->next++);
+    load->in_flight[client]++;
     load->waiting++;
     load->to_send--;
 }
@@ -115,10 +130,11 @@ static void flush(Load *load, Connection *connection) {
     epoll_ctl(load->epoll, EPOLL_CTL_MOD, connection->socket, &event);
 }
 
-/// The closed loop's next round of one connection.
-static void issue_round(Load *load, Connection *connection, uint64_t now) {
-    for (uint32_t count = 0; count < load->options->depth && load->to_send > 0; count++) issue(load, connection, now);
-    flush(load, connection);
+/// The closed loop's next round of one client.
+static void issue_round(Load *load, uint32_t client, uint64_t now) {
+    uint32_t nodes = load->options->port_count;
+    for (uint32_t count = 0; count < load->options->depth && load->to_send > 0; count++) issue(load, client, now);
+    for (uint32_t node = 0; node < nodes; node++) flush(load, &load->connections[client * nodes + node]);
 }
 
 /// The open loop's requests that are due by now, on the connections in turn.
@@ -130,7 +146,7 @@ static void issue_due(Load *load, uint64_t now) {
             || connection->output.end - connection->output.start > MAX_UNSENT_BYTES;
         // The server is far behind. The request stays due, and its latency goes on growing.
         if (is_full) break;
-        issue(load, connection, (uint64_t)load->due);
+        issue(load, load->turn, (uint64_t)load->due);
         load->due += load->interval;
         load->turn = (load->turn + 1) % count;
         touched++;
@@ -148,6 +164,19 @@ static Waiting *waiting_for(Load *load, Connection *connection, const Reply *rep
     return request->is_waiting ? request : NULL;
 }
 
+static uint32_t client_of(const Load *load, const Connection *connection) {
+    return (uint32_t)(connection - load->connections) / load->options->port_count;
+}
+
+/// Closes the calls before the oldest request that still waits.
+static void close_calls(Connection *connection) {
+    for (; connection->oldest != connection->next; connection->oldest++) {
+        const Waiting *request = &connection->ring[connection->oldest & connection->ring_mask];
+        if (request->is_waiting) return;
+        if (request->series != NULL) request->series->closed = request->call_number;
+    }
+}
+
 static void take_reply(Load *load, Connection *connection, const Reply *reply, uint64_t now) {
     if (reply->kind == REPLY_NOTICE) return;
     Waiting *request = waiting_for(load, connection, reply);
@@ -155,10 +184,17 @@ static void take_reply(Load *load, Connection *connection, const Reply *reply, u
         if (reply->kind == REPLY_ERROR) fprintf(stderr, "%.*s\n", (int)reply->count, (const char *)reply->bytes);
         fail("a reply to no request");
     }
+    if (reply->kind == REPLY_TOO_OLD && request->series != NULL) {
+        // The shard has refused the call's only copy, so its number may begin anew.
+        if (reply->server_milliseconds > 0) request->series->clock_offset = reply->server_milliseconds - load->wall_time;
+        request->series->floor = reply->floor_milliseconds;
+        encode(load, connection, reply->id);
+        return flush(load, connection);
+    }
     check(load, request, reply);
     request->is_waiting = false;
-    connection->oldest++;
-    connection->waiting--;
+    close_calls(connection);
+    load->in_flight[client_of(load, connection)]--;
     load->waiting--;
     if (load->phase != PHASE_MEASURE) return;
     load->result->operations++;
@@ -192,9 +228,8 @@ static void receive(Load *load, Connection *connection) {
         memcpy(buffer_reserve(partial, end - start), load->input + start, end - start);
         partial->end = end - start;
     }
-    if (connection->waiting == 0 && load->options->rate == 0 && load->to_send > 0) {
-        issue_round(load, connection, now);
-    }
+    uint32_t client = client_of(load, connection);
+    if (load->in_flight[client] == 0 && load->options->rate == 0 && load->to_send > 0) issue_round(load, client, now);
     if (received > 0 && connection_has_buffered(connection)) receive(load, connection);
 }
 
@@ -242,12 +277,18 @@ static void open_connections(Load *load) {
     getrlimit(RLIMIT_NOFILE, &limit);
     limit.rlim_cur = limit.rlim_max;
     setrlimit(RLIMIT_NOFILE, &limit);
-    load->connections = calloc(options->connections, sizeof(Connection));
-    if (load->connections == NULL) fail("out of memory");
-    for (uint32_t index = 0; index < options->connections; index++) {
+    uint32_t count = options->connections * options->port_count;
+    load->connections = calloc(count, sizeof(Connection));
+    load->in_flight = calloc(options->connections, sizeof(uint32_t));
+    if (load->connections == NULL || load->in_flight == NULL) fail("out of memory");
+    // Not the seed: a shard would answer the calls of a second run from its table.
+    uint64_t random = mix(nanoseconds()) ^ (uint64_t)getpid();
+    for (uint32_t index = 0; index < count; index++) {
         Connection *connection = &load->connections[index];
-        uint16_t port = options->port_count > 0 ? options->ports[index % options->port_count] : options->port;
-        *connection = connection_open(options, port);
+        *connection = connection_open(options, options->ports[index % options->port_count]);
+        connection->client = random_next(&random) | 1;
+        connection->series = calloc(options->shards, sizeof(CallSeries));
+        if (connection->series == NULL) fail("out of memory");
         struct epoll_event event = { .events = EPOLLIN, .data.ptr = connection };
         if (epoll_ctl(load->epoll, EPOLL_CTL_ADD, connection->socket, &event) < 0) fail("epoll_ctl failed");
         flush(load, connection);
@@ -267,8 +308,8 @@ void load_run(const Options *options, Result *result) {
         // Not the keys' sequence: the key would decide the operation, and no Get would read what a Set wrote.
         .random = mix(~random),
         .context = { .pattern = pattern, .ttl_milliseconds = options->ttl_milliseconds,
-                     .ttl_spread_milliseconds = options->ttl_spread_milliseconds, .view = options->view,
-                     .writer = mix(nanoseconds() ^ (uint64_t)getpid()) | 1, .now = milliseconds_since_1970() },
+                     .ttl_spread_milliseconds = options->ttl_spread_milliseconds, .view = options->view },
+        .wall_time = milliseconds_since_1970(),
         .keys = key_chooser(options->distribution, options->keys, options->first, options->stride, random),
         .epoll = epoll_create1(EPOLL_CLOEXEC),
         .to_send = options->requests > 0 ? options->requests : UINT64_MAX,
@@ -281,10 +322,10 @@ void load_run(const Options *options, Result *result) {
     load.interval = options->rate > 0 ? 1e9 / options->rate : 0;
     advance(&load, now);
     for (uint32_t index = 0; options->rate == 0 && index < options->connections; index++) {
-        issue_round(&load, &load.connections[index], nanoseconds());
+        issue_round(&load, index, nanoseconds());
     }
     while (advance(&load, now = nanoseconds())) {
-        load.context.now = milliseconds_since_1970();
+        load.wall_time = milliseconds_since_1970();
         if (options->rate > 0) issue_due(&load, now);
         struct timespec time = sleep_time(&load, now);
         struct epoll_event events[EVENTS];

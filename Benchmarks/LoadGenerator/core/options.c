@@ -17,7 +17,10 @@ static const char usage[] =
     "\n"
     "options (defaults in brackets)\n"
     "  --host ADDRESS [127.0.0.1]       --pid PID: count this process' CPU time\n"
-    "  --ports N,N,…: spread the connections over these ports (not for wait)\n"
+    "  --shards N [1]                   each connection counts its calls for each shard (kv)\n"
+    "  --primaries N,N,…                the port of each shard's primary, in place of --shards. Each of the\n"
+    "                                   --connections is then a client that connects to every node (closed loop)\n"
+    "  --replicas N,N,…                 with --primaries: more nodes. Gets go to any node, so all need all shards\n"
     "  --tls: speak TLS, and accept any certificate (not for wait)\n"
     "  --get-percent N [100]            the other requests are Sets\n"
     "  --keys N [100000]                --distribution uniform|zipf|sequential [uniform]\n"
@@ -27,7 +30,7 @@ static const char usage[] =
     "  --rate N: requests per second    --requests N: end after so many\n"
     "  --seconds N [1]                  --warmup N [0.1]: seconds before counting\n"
     "  --ttl-ms N [0 = none]            --ttl-spread-ms N [0]: keys live up to so much longer (kv)\n"
-    "  --view HEX [0 = none]: the view our requests name\n"
+    "  --view N [0 = none]              the view that writes name; without one a replica forwards them (kv)\n"
     "  --seed N [1]                     --time-limit SECONDS: give up [seconds + 15; load, delete: 600]\n"
     "\n"
     "Prints one line of JSON. Exit status: 0 all replies right, 1 some were wrong, 2 could not run, 3 time limit.\n";
@@ -65,14 +68,16 @@ enum {
     OPTION_PROTOCOL = 256, OPTION_HOST, OPTION_PORT, OPTION_PID, OPTION_GET_PERCENT, OPTION_KEYS, OPTION_FIRST,
     OPTION_STRIDE, OPTION_DISTRIBUTION, OPTION_VALUE_BYTES, OPTION_SIZE_SALT, OPTION_CONNECTIONS, OPTION_DEPTH,
     OPTION_RATE, OPTION_SECONDS, OPTION_WARMUP, OPTION_REQUESTS, OPTION_TTL, OPTION_TTL_SPREAD, OPTION_VIEW, OPTION_SEED,
-    OPTION_TIME_LIMIT, OPTION_PORTS, OPTION_TLS, OPTION_HELP,
+    OPTION_TIME_LIMIT, OPTION_SHARDS, OPTION_PRIMARIES, OPTION_REPLICAS, OPTION_TLS, OPTION_HELP,
 };
 
 static const struct option long_options[] = {
     { "protocol", required_argument, NULL, OPTION_PROTOCOL },
     { "host", required_argument, NULL, OPTION_HOST },
     { "port", required_argument, NULL, OPTION_PORT },
-    { "ports", required_argument, NULL, OPTION_PORTS },
+    { "shards", required_argument, NULL, OPTION_SHARDS },
+    { "primaries", required_argument, NULL, OPTION_PRIMARIES },
+    { "replicas", required_argument, NULL, OPTION_REPLICAS },
     { "tls", no_argument, NULL, OPTION_TLS },
     { "pid", required_argument, NULL, OPTION_PID },
     { "get-percent", required_argument, NULL, OPTION_GET_PERCENT },
@@ -97,6 +102,16 @@ static const struct option long_options[] = {
     { 0 },
 };
 
+/// The place of a port among the nodes. A new one is added.
+static uint8_t node_at(Options *options, const char *text) {
+    uint16_t port = (uint16_t)whole(text, 1, 65535);
+    uint8_t place = 0;
+    while (place < options->port_count && options->ports[place] != port) place++;
+    if (place == MAX_PORTS) fail("too many ports", text);
+    if (place == options->port_count) options->ports[options->port_count++] = port;
+    return place;
+}
+
 static void apply(Options *options, int option, char *value, uint64_t *salt) {
     static const char *const distributions[] = { "uniform", "zipf", "sequential" };
     const double many = 4294967295;
@@ -107,11 +122,19 @@ static void apply(Options *options, int option, char *value, uint64_t *salt) {
         break;
     case OPTION_HOST: options->host = value; break;
     case OPTION_PORT: options->port = (uint16_t)whole(value, 1, 65535); break;
-    case OPTION_PORTS:
+    case OPTION_SHARDS:
+        if (options->primaries == NULL) options->shards = (uint32_t)whole(value, 1, 1 << 20);
+        break;
+    case OPTION_PRIMARIES:
+        options->primaries = malloc(strlen(value) + 1);
+        if (options->primaries == NULL) fail("out of memory", "--primaries");
+        options->shards = 0;
         for (char *port; (port = strsep(&value, ",")) != NULL;) {
-            if (options->port_count == MAX_PORTS) fail("too many ports", port);
-            options->ports[options->port_count++] = (uint16_t)whole(port, 1, 65535);
+            options->primaries[options->shards++] = node_at(options, port);
         }
+        break;
+    case OPTION_REPLICAS:
+        for (char *port; (port = strsep(&value, ",")) != NULL;) node_at(options, port);
         break;
     case OPTION_TLS: options->uses_tls = true; break;
     case OPTION_PID: options->pid = (int)whole(value, 1, 1 << 30); break;
@@ -130,7 +153,7 @@ static void apply(Options *options, int option, char *value, uint64_t *salt) {
     case OPTION_REQUESTS: options->requests = whole(value, 1, 1e15); break;
     case OPTION_TTL: options->ttl_milliseconds = whole(value, 0, 1e13); break;
     case OPTION_TTL_SPREAD: options->ttl_spread_milliseconds = whole(value, 0, 1e13); break;
-    case OPTION_VIEW: options->view = strtoull(value, NULL, 16); break;
+    case OPTION_VIEW: options->view = whole(value, 0, 1e15); break;
     case OPTION_SEED: options->seed = whole(value, 0, 1e15); break;
     case OPTION_TIME_LIMIT: options->time_limit = (int)whole(value, 1, 1 << 20); break;
     case OPTION_HELP:
@@ -144,7 +167,7 @@ Options options_parse(int count, char **arguments) {
     static const char *const commands[] = { "run", "load", "delete", "wait" };
     Options options = {
         .host = "127.0.0.1", .get_percent = 100, .keys = 100000, .stride = 1, .value_sizes = { .min = 32, .max = 32 },
-        .connections = 16, .depth = 1, .seconds = 1, .warmup_seconds = 0.1, .seed = 1,
+        .connections = 16, .depth = 1, .seconds = 1, .warmup_seconds = 0.1, .seed = 1, .shards = 1,
     };
     uint64_t salt = 0;
     int option;
@@ -155,6 +178,9 @@ Options options_parse(int count, char **arguments) {
     if (optind != count - 1) fail("expected one command", "see --help");
     options.command = (Command)index_of(arguments[optind], commands, 4);
     if (options.protocol == NULL || options.port == 0) fail("needed", "--protocol and --port");
+    if (options.primaries == NULL && options.port_count > 0) fail("--replicas needs", "--primaries");
+    if (options.port_count > 1 && options.rate > 0) fail("--rate needs", "one node");
+    if (options.port_count == 0) options.ports[options.port_count++] = options.port;
 
     if (options.command == COMMAND_LOAD || options.command == COMMAND_DELETE) {
         options.distribution = DISTRIBUTION_SEQUENTIAL;

@@ -1,5 +1,5 @@
 // ShardKV's frames: proto/PROTOCOL.md and proto/kv.proto. Requests are as the Swift client sends them: each with a
-// timeout, writes with a version and a deadline.
+// timeout, writes with a call id.
 #include "bytes.h"
 #include "keys.h"
 #include "protocol.h"
@@ -7,7 +7,7 @@
 enum { FRAME_HELLO = 1, FRAME_REQUEST = 2, FRAME_RESPONSE = 3, FRAME_PING = 5, FRAME_GO_AWAY = 6 };
 enum { METHOD_GET = 0, METHOD_SET = 1, METHOD_DELETE = 2 };
 enum { WIRE_VARINT = 0, WIRE_FIXED64 = 1, WIRE_BYTES = 2 };
-enum { REQUEST_TIMEOUT_MILLISECONDS = 1000 };
+enum { REQUEST_TIMEOUT_MILLISECONDS = 1000, STATUS_TOO_OLD = 9 | 3 << 8 };
 
 #define TAG(field, wire) (uint8_t)((field) << 3 | (wire))
 
@@ -25,11 +25,20 @@ static uint8_t *append_key(uint8_t *bytes, uint64_t index) {
     return bytes + 2 + KEY_BYTES;
 }
 
-/// A hybrid logical clock: the milliseconds in the upper 48 bits, and greater than any before.
-static uint64_t next_version_time(RequestContext *context) {
-    uint64_t time = context->now << 16;
-    context->version_time = time > context->version_time ? time : context->version_time + 1;
-    return context->version_time;
+static uint8_t *append_varint(uint8_t *bytes, int field, uint64_t value) {
+    if (value == 0) return bytes;
+    *bytes = TAG(field, WIRE_VARINT);
+    return bytes + 1 + store_varint(bytes + 1, value);
+}
+
+static uint8_t *append_call(uint8_t *bytes, int field, const CallId *call) {
+    uint8_t *end = append_fixed64(bytes + 2, 1, call->client);
+    end = append_varint(end, 2, call->number);
+    end = append_varint(end, 3, call->first_open);
+    end = append_fixed64(end, 4, call->began_milliseconds);
+    bytes[0] = TAG(field, WIRE_BYTES);
+    bytes[1] = (uint8_t)(end - bytes - 2);
+    return end;
 }
 
 /// 0 = for ever.
@@ -41,23 +50,19 @@ static uint64_t ttl_milliseconds(const RequestContext *context, uint64_t key) {
 static size_t encode(RequestContext *context, const Request *request, uint8_t *bytes) {
     uint8_t *end = append_key(bytes + FRAME_HEADER_BYTES, request->key);
     uint32_t method = METHOD_GET;
-    if (request->operation != OPERATION_GET) {
-        method = request->operation == OPERATION_SET ? METHOD_SET : METHOD_DELETE;
-        if (request->operation == OPERATION_SET && request->value_bytes > 0) {
+    if (request->operation == OPERATION_SET) {
+        method = METHOD_SET;
+        if (request->value_bytes > 0) {
             *end++ = TAG(2, WIRE_BYTES);
             end += store_varint(end, request->value_bytes);
             write_value(request->key, context->pattern, request->value_bytes, end);
             end += request->value_bytes;
         }
-        uint64_t ttl = request->operation == OPERATION_SET ? ttl_milliseconds(context, request->key) : 0;
-        if (ttl > 0) {
-            *end++ = TAG(3, WIRE_VARINT);
-            end += store_varint(end, ttl);
-        }
-        end = append_fixed64(end, 4, context->view);
-        end = append_fixed64(end, 5, next_version_time(context));
-        end = append_fixed64(end, 6, context->writer);
-        if (ttl > 0) end = append_fixed64(end, 7, context->now + ttl);
+        end = append_varint(end, 3, ttl_milliseconds(context, request->key));
+        end = append_call(append_fixed64(end, 4, context->view), 5, &request->call);
+    } else if (request->operation == OPERATION_DELETE) {
+        method = METHOD_DELETE;
+        end = append_call(append_fixed64(end, 2, context->view), 3, &request->call);
     }
     store32(bytes, (uint32_t)(end - bytes) - FRAME_HEADER_BYTES);
     store32(bytes + 4, FRAME_REQUEST | method << 16);
@@ -66,17 +71,12 @@ static size_t encode(RequestContext *context, const Request *request, uint8_t *b
     return (size_t)(end - bytes);
 }
 
-/// A GetResponse has a value (unless it is empty) and was_found (if true); the others have no bytes, or the greater
-/// version that is in place.
+/// A GetResponse has a value (unless it is empty) and was_found (if true); the others have no bytes.
 static void read_payload(const uint8_t *payload, size_t count, Reply *reply) {
     static const uint8_t problem[] = "no such reply";
     *reply = (Reply){ .kind = count == 0 ? REPLY_DONE : REPLY_ERROR, .id = reply->id,
                       .bytes = problem, .count = sizeof problem - 1 };
     if (count == 0) return;
-    if (count == 18 && payload[0] == TAG(1, WIRE_FIXED64) && payload[9] == TAG(2, WIRE_FIXED64)) {
-        reply->kind = REPLY_SUPERSEDED;
-        return;
-    }
     const uint8_t *value = payload;
     uint64_t value_bytes = 0;
     size_t place = 0;
@@ -92,17 +92,23 @@ static void read_payload(const uint8_t *payload, size_t count, Reply *reply) {
     }
 }
 
-/// The message of an Error, its first field.
+/// The message and the times of an Error. A field that is cut short ends it.
 static void read_error(const uint8_t *payload, size_t count, Reply *reply) {
-    reply->kind = REPLY_ERROR;
-    reply->bytes = payload;
-    reply->count = 0;
-    uint64_t length;
-    if (count == 0 || payload[0] != TAG(1, WIRE_BYTES)) return;
-    size_t prefix = 1 + load_varint(payload + 1, count - 1, &length);
-    if (prefix == 1 || length > count - prefix) return;
-    reply->bytes = payload + prefix;
-    reply->count = length;
+    *reply = (Reply){ .kind = REPLY_ERROR, .id = reply->id, .bytes = payload };
+    for (size_t place = 0; place < count;) {
+        uint8_t tag = payload[place++];
+        uint64_t length = 8;
+        if ((tag & 7) != WIRE_FIXED64) {
+            size_t prefix = (tag & 7) == WIRE_BYTES ? load_varint(payload + place, count - place, &length) : 0;
+            if (prefix == 0) return;
+            place += prefix;
+        }
+        if (length > count - place) return;
+        if (tag == TAG(1, WIRE_BYTES)) reply->bytes = payload + place, reply->count = length;
+        if (tag == TAG(2, WIRE_FIXED64)) reply->server_milliseconds = load64(payload + place);
+        if (tag == TAG(4, WIRE_FIXED64)) reply->floor_milliseconds = load64(payload + place);
+        place += length;
+    }
 }
 
 static ptrdiff_t decode(const uint8_t *bytes, size_t count, Reply *reply) {
@@ -113,6 +119,7 @@ static ptrdiff_t decode(const uint8_t *bytes, size_t count, Reply *reply) {
     reply->id = load32(bytes + 8);
     if (bytes[4] == FRAME_GO_AWAY || (bytes[4] == FRAME_RESPONSE && load16(bytes + 6) != 0)) {
         read_error(payload, payload_bytes, reply);
+        if (bytes[4] == FRAME_RESPONSE && load16(bytes + 6) == STATUS_TOO_OLD) reply->kind = REPLY_TOO_OLD;
     } else if (bytes[4] == FRAME_RESPONSE) {
         read_payload(payload, payload_bytes, reply);
     } else {
@@ -126,7 +133,7 @@ size_t kv_reply_payload_bytes(Operation operation, uint32_t value_bytes) {
     return (value_bytes == 0 ? 0 : 1 + varint_bytes(value_bytes) + value_bytes) + 2;
 }
 
-static const uint8_t preface[] = { 'S', 'h', 'a', 'r', 'd', 'K', 'V', 1 };
+static const uint8_t preface[] = { 'S', 'h', 'a', 'r', 'd', 'K', 'V', 2 };
 
 const Protocol protocol_kv = {
     .name = "kv", .preface = preface, .preface_bytes = sizeof preface, .has_ids = true,

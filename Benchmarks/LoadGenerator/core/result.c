@@ -23,7 +23,6 @@ void result_print(const Options *options, const Result *result) {
         printf(",\"get_p99_us\":%.1f", (double)histogram_percentile(&result->get_latencies, 0.99) / 1e3);
     }
     printf(",\"max_us\":%.1f,\"errors\":%llu", (double)result->latencies.max / 1e3, (unsigned long long)result->errors);
-    if (result->superseded > 0) printf(",\"superseded\":%llu", (unsigned long long)result->superseded);
     if (result->errors > 0) {
         // Whatever would need escaping in JSON shows as a dot.
         fputs(",\"first_error\":\"", stdout);

@@ -14,7 +14,7 @@ from pathlib import Path
 from callgrind import counted, counting
 from cluster import Cluster, all_on, one_node
 from processes import Process, cores_for, flags, free_port
-from programs import ROOT, grpc_peer, swift_program
+from programs import grpc_peer, swift_client
 from report import Report
 from samples import Results, in_turns, middle, ratios, spread
 from servers import Result, result
@@ -25,10 +25,6 @@ CALLERS = (1, 16, 64, 256)
 
 def run(*command: object, **options: object) -> Result:
     return result(Process(*command, *flags(options), cores=cores_for(1)[1]))
-
-
-def swift_client() -> Path:
-    return swift_program("client-benchmark", ROOT / "Benchmarks")
 
 
 def write(report: Report, client: str, callers: int, samples: dict[str, Results]) -> None:

@@ -1,12 +1,11 @@
 """Faults under load: each of five machines in turn is killed, hangs, is cut off from the network, or restarts.
 
-1,000 Gets and 1,000 Sets a second on 1,000 keys; 20 shards have three replicas, and all options of servers and clients
-are as they are by default. `shardkv stress` checks every answer. A Set in doubt may have happened: its caller is told
-so. Latencies are ms: p50, p99, longest; the longest Set bounds the time in which a shard took no writes. Servers, etcd
-and load share this machine's cores.
+1,000 Gets and 1,000 Sets a second on 100 keys, so many Sets of one key wait together for a failover. 20 shards have
+three replicas, and all options of servers and clients are as they are by default. `shardkv stress` checks every answer.
+A Set in doubt may have happened: its caller is told so. Latencies are ms: p50, p99, longest; the longest Set bounds the
+time in which a shard took no writes. Servers, etcd and load share this machine's cores.
 
-Variants: on *one machine* the registry is a directory. With *one writer* for each key, eight clients have their own
-keys and one call at a time each, so Gets wait behind Sets; the times are those of the slowest client.
+Variants: on *one machine* the registry is a directory.
 """
 
 from __future__ import annotations
@@ -14,7 +13,6 @@ from __future__ import annotations
 import signal
 import time
 from argparse import Namespace
-from collections import Counter
 from collections.abc import Callable
 from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass
@@ -26,33 +24,35 @@ from programs import shardkv
 from report import Report
 from stress import Stress
 
-OPTIONS = {"rounds": (int, 5, 1, "in which each machine has the fault once; variants have one round")}
+OPTIONS = {
+    "rounds": (int, 5, 1, "in which each machine has the fault once; variants have one round"),
+    "seconds": (float, 3.0, 1.5, "of a fault: longer than others wait for a replica"),
+}
 NODES, KINDS = 5, ("Get", "Set")
-SECONDS = 3
-"""A fault's duration: longer than others wait for a replica."""
-Fault = Callable[[Cluster, Machines, str], None]
+LOAD = {"get_qps": 1000, "set_qps": 1000, "num_keys": 100, "ttl": "none", "duration": "900s"}
+Fault = Callable[[Cluster, Machines, str, float], None]
 
 
-def kill(cluster: Cluster, _: Machines, node: str) -> None:
+def kill(cluster: Cluster, _: Machines, node: str, seconds: float) -> None:
     cluster.nodes.pop(node).process.send(signal.SIGKILL)
-    time.sleep(SECONDS)
+    time.sleep(seconds)
     cluster.start(node)
 
 
-def hang(cluster: Cluster, _: Machines, node: str) -> None:
+def hang(cluster: Cluster, _: Machines, node: str, seconds: float) -> None:
     process = cluster.nodes[node].process
     process.send(signal.SIGSTOP)
-    time.sleep(SECONDS)
+    time.sleep(seconds)
     process.send(signal.SIGCONT)
 
 
-def cut(_: Cluster, machines: Machines, node: str) -> None:
+def cut(_: Cluster, machines: Machines, node: str, seconds: float) -> None:
     machines.connect(node, False)
-    time.sleep(SECONDS)
+    time.sleep(seconds)
     machines.connect(node, True)
 
 
-def restart(cluster: Cluster, _: Machines, node: str) -> None:
+def restart(cluster: Cluster, _: Machines, node: str, _seconds: float) -> None:
     cluster.stop(node)
     cluster.start(node)
 
@@ -63,31 +63,27 @@ class Case:
     shards: int = 20
     replicas: int = 3
     one_machine: bool = False
-    one_writer: bool = False
 
 
 def under_load(name: str, case: Case, report: Report, options: Namespace) -> None:
-    rounds, clients = options.rounds if name in FAULTS else 1, 8 if case.one_writer else 1
-    load = dict.fromkeys(["get_qps", "set_qps", "num_keys"], 1000 // clients)
-    load |= {"max_pending": 1} if case.one_writer else {}
+    rounds = options.rounds if name in FAULTS else 1
     with ExitStack() as stack:
         machines = None if case.one_machine else stack.enter_context(Machines())
         cluster = stack.enter_context(Cluster(NODES, in_a_ring(NODES, case.shards, case.replicas), machines=machines))
-        loads = [stack.enter_context(Stress(cluster, **load, ttl="none", duration="900s")) for _ in range(clients)]
+        stress = stack.enter_context(Stress(cluster, **LOAD))
         time.sleep(1)
         for node in list(cluster.nodes) * rounds:
-            case.fault(cluster, machines, node)
+            case.fault(cluster, machines, node, options.seconds)
             cluster.wait_ready()
         time.sleep(1)
-        for stress in loads:
-            stress.end()
-    codes = sum((Counter(stress.summary["failures"]) for stress in loads), Counter())
-    cells = {"calls": f"{sum(stress.summary['total_requests'] for stress in loads):,}"}
-    cells |= {f"{kind}s failed": sum(stress.summary[kind.lower()]["failed"] for stress in loads) for kind in KINDS}
-    cells["failures"] = ", ".join(f"{count} {code}" for code, count in codes.items()) or "–"
-    slowest = max(loads, key=lambda stress: stress.longest_silence("set"))
-    cells |= {kind: slowest.row()[kind] for kind in KINDS}
-    cells |= {f"no {kind} succeeded, s": f"{slowest.longest_silence(kind.lower()):.1f}" for kind in KINDS}
+        stress.end()
+    summary = stress.summary
+    cells = {"calls": f"{summary['total_requests']:,}"}
+    cells["failed or in doubt, target 0"] = sum(summary[kind.lower()]["failed"] for kind in KINDS)
+    cells["in doubt"] = summary["failures"].get("UNKNOWN", 0)
+    cells["failures"] = ", ".join(f"{count} {code}" for code, count in summary["failures"].items()) or "–"
+    cells |= {kind: stress.row()[kind] for kind in KINDS}
+    cells |= {f"no {kind} succeeded, s": f"{stress.longest_silence(kind.lower()):.1f}" for kind in KINDS}
     report.row({"": f"{name}, {NODES * rounds} times", **cells})
 
 
@@ -109,8 +105,6 @@ VARIANTS = {
     "killed (one machine; 1,000 shards)": Case(kill, shards=1000, one_machine=True),
     "hangs (1,000 shards)": Case(hang, shards=1000),
     "restarted (two replicas)": Case(restart, replicas=2),
-    "killed (one writer)": Case(kill, one_writer=True),
-    "hangs (one writer)": Case(hang, one_writer=True),
 }
 PARTS = {name: partial(under_load, name, case) for name, case in (FAULTS | VARIANTS).items()}
 PARTS["first start"] = first_start

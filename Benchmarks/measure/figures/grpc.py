@@ -18,20 +18,23 @@ from typing import Any
 
 from cluster import one_node
 from processes import Process, cores_for, eventually, free_port
-from programs import MeasureError, debian_program, grpc_peer
+from programs import MeasureError, debian_program, grpc_peer, messages
 from report import Report
 from samples import in_turns, ratios, spread
 from servers import Result, Server
-from wire import GRPCConnection, encode, grpc_message
+from wire import GRPCConnection, grpc_message
 
 OPTIONS = {"rounds": (int, 5, 1, "runs of each")}
-REQUEST = encode({1: b"key-000000000000"})
 Run = Callable[[int], Result]
+
+
+def request() -> bytes:
+    return messages().GetRequest(key=b"key-000000000000").SerializeToString()
 
 
 def h2load(server: Server, path: str, calls: int, answer: bytes, streams: int) -> Result:
     with tempfile.NamedTemporaryFile(buffering=0) as body:
-        body.write(grpc_message(REQUEST))
+        body.write(grpc_message(request()))
         command = [*debian_program("h2load", "nghttp2-client"), "-n", calls, "-c", 16, "-m", streams, "-d", body.name]
         command += ["-H", "content-type: application/grpc", "-H", "te: trailers"]
         before = server.process.cpu_seconds
@@ -48,7 +51,8 @@ def ours() -> Iterator[Run]:
     port = free_port()
     with one_node(grpc_listen=f"127.0.0.1:{port}") as server:
         server.fill(keys=1000)
-        yield partial(h2load, replace(server, port=port), "/kv.Kv/Get", 64_000, encode({1: bytes(32), 2: True}))
+        answer = messages().GetResponse(value=bytes(32), was_found=True).SerializeToString()
+        yield partial(h2load, replace(server, port=port), "/kv.Kv/Get", 64_000, answer)
 
 
 @contextmanager
@@ -56,8 +60,8 @@ def peer() -> Iterator[Run]:
     port, path, (cores, load_cores) = free_port(), "/shardkv.benchmark.Echo/Echo", cores_for(1)
     with Process(grpc_peer(), "serve", "--port", port, cores=cores) as process:
         with eventually("grpc-peer listens", partial(GRPCConnection, port, path)) as connection:
-            connection.call([REQUEST])
-        yield partial(h2load, Server(process, "grpc", port, load_cores), path, 8000, REQUEST)
+            connection.call([request()])
+        yield partial(h2load, Server(process, "grpc", port, load_cores), path, 8000, request())
 
 
 PARTS = {"ShardKV": ours, "grpc-swift-2": peer}

@@ -2,7 +2,10 @@
 
 User-space instructions, counted by callgrind: they do not depend on the machine's speed. 16-byte keys and 32-byte
 values over one connection; P: requests in flight. Fails if a request needs 5 % more than docs/results/instructions.json
-says. After a change that is meant to cost more, --save records the new ones, and its commit says why.
+says. With three replicas the limit is 15 %, because timing decides how many messages a batch takes between them. After
+a change that is meant to cost more, --save records the new ones, and its commit says why.
+
+With three replicas a Set goes to the primary; the row of the replica has that node's share of the same Set.
 """
 
 from __future__ import annotations
@@ -11,60 +14,141 @@ import json
 import tempfile
 import time
 from argparse import Namespace
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 from callgrind import counted, counting
-from cluster import one_node
-from programs import MeasureError, shardkv
+from cluster import Cluster, all_on
+from processes import free_port
+from programs import MeasureError, messages, note, shardkv
 from report import RESULTS, Report
-from servers import result
+from wire import GRPCConnection
 
-OPTIONS = {"requests": (int, 20_000, 5_000, "of each kind")}
-PARTS = {f"{name} P={depth}": (percent, depth) for name, percent in (("GET", 100), ("SET", 0)) for depth in (1, 16, 64)}
+OPTIONS = {"requests": (int, 20_000, 5_000, "of each kind; over gRPC a quarter")}
 RECORDED = RESULTS / "instructions.json"
-TOLERANCE = 1.05
+KEYS, DEPTH, GET_PERCENT = 1000, 16, {"GET": 100, "SET": 0}
+Load = Callable[[int], object]
+"""Sends so many requests."""
+Counts = Iterator[tuple[str, int]]
 
 
-def measure(report: Report, options: Namespace, parts: dict[str, tuple[int, int]]) -> None:
-    recorded = json.loads(RECORDED.read_text()) if RECORDED.exists() else {}
-    measured, failures = {}, []
+class Counter:
+    """Counts the instructions of a cluster's nodes, which run under callgrind."""
+
+    def __init__(self, cluster: Cluster, folder: Path) -> None:
+        self.cluster, self._folder = cluster, folder
+
+    def _totals(self) -> dict[str, int]:
+        """callgrind writes down what it counted whenever a connection comes."""
+        for server in self.cluster.nodes.values():
+            server.wait()
+        return {node: counted(self._folder / node) for node in self.cluster.nodes}
+
+    def _during(self, action: Callable[[], object]) -> tuple[dict[str, int], float]:
+        before, began = self._totals(), time.monotonic()
+        action()
+        return {node: total - before[node] for node, total in self._totals().items()}, time.monotonic() - began
+
+    def per_request(self, load: Load, requests: int) -> dict[str, int]:
+        """Of each node. The difference of two runs leaves out what happens once, and what idle nodes do meanwhile."""
+        load(requests // 10)
+        idle, idle_seconds = self._during(partial(time.sleep, 0.6))
+        few, few_seconds = self._during(partial(load, requests // 4))
+        many, many_seconds = self._during(partial(load, requests))
+        idle = {node: count * (many_seconds - few_seconds) / idle_seconds for node, count in idle.items()}
+        if max(many.values()) == 0:
+            raise MeasureError("nothing was counted: the server accepts connections without linux_accept4")
+        if max(idle.values()) > max(many.values()) / 4:
+            raise MeasureError("the machine is too busy")
+        return {node: round((many[node] - few[node] - idle[node]) / (requests - requests // 4)) for node in many}
+
+    def steadily(self, load: Callable[[str], Load], requests: int, at: int = 0) -> list[int]:
+        """Of the primary, then of the others. The load is given the node at this place. A disturbed run is repeated."""
+        for _ in range(5):
+            view, primary = self.cluster.view("1")
+            nodes = sorted(self.cluster.nodes, key=lambda node: node != primary)
+            try:
+                counts = self.per_request(load(nodes[at]), requests)
+                if self.cluster.view("1")[0] == view:
+                    return [counts[node] for node in nodes]
+                problem = "the view has changed"
+            except MeasureError as error:
+                problem = str(error)
+            note(f"once more: {problem}")
+            self.cluster.wait_ready()
+        raise MeasureError(problem)
+
+    def native(self, operation: str, depth: int, node: str) -> Load:
+        load = {"connections": 1, "keys": KEYS, "get_percent": GET_PERCENT[operation], "depth": depth, "view": 1}
+        return lambda requests: self.cluster.nodes[node].run(requests=requests, **load)
+
+
+@contextmanager
+def counted_cluster(nodes: list[str], shards: int, **options: object) -> Iterator[Counter]:
     with tempfile.TemporaryDirectory(prefix="shardkv-measure.") as name:
         folder = Path(name)
-        # callgrind writes down what it counted whenever a connection comes.
-        command = counting(shardkv(), folder, "--dump-before=linux_accept4")
-        with one_node(program=command) as server:
+        for node in nodes:
+            (folder / node).mkdir()
+        programs = {node: counting(shardkv(), folder / node, "--dump-before=linux_accept4") for node in nodes}
+        with Cluster(len(nodes), all_on(*nodes, shards=shards), program=programs, **options) as cluster:
+            # Without a view, so that the nodes carry the writes through a failover.
+            cluster.nodes["n1"].fill(connections=1, keys=KEYS, depth=DEPTH)
+            cluster.wait_ready()
+            yield Counter(cluster, folder)
 
-            def total() -> int:
-                server.wait()
-                return counted(folder)
 
-            def count(requests: int, **load: int) -> float:
-                """Without what an idle server does in that time. A run that a busy machine drew out is repeated."""
-                for _ in range(5):
-                    before = total()
-                    run = result(server.start("run", connections=1, keys=1000, requests=requests, **load))
-                    needed, idle = total() - before, run["seconds"] * idle_per_second
-                    if idle < needed / 4:
-                        return needed - idle
-                raise MeasureError("the machine is too busy, or the server accepts connections without linux_accept4")
+def alone(options: Namespace) -> Counts:
+    with counted_cluster(["n1"], shards=8) as counter:
+        for operation in GET_PERCENT:
+            for depth in (1, 16, 64):
+                load = partial(counter.native, operation, depth)
+                yield f"{operation} P={depth}", counter.steadily(load, options.requests)[0]
 
-            server.fill(connections=1, keys=1000, depth=64)
-            began, before = time.monotonic(), total()
-            time.sleep(1)
-            idle_per_second = (total() - before) / (time.monotonic() - began)
-            for part, (percent, depth) in parts.items():
-                # The difference leaves out what a connection costs, and what happens once.
-                few, many = options.requests // 4, options.requests
-                load = {"get_percent": percent, "depth": depth}
-                needed = measured[part] = round((count(many, **load) - count(few, **load)) / (many - few))
-                if options.save:
-                    report.row({"": part, "instructions": needed})
-                    continue
-                known = recorded.get(part, 0)
-                report.row({"": part, "instructions": needed, "recorded": known})
-                if needed > known * TOLERANCE:
-                    failures.append(part)
+
+def over_grpc(operation: str, ports: dict[str, int], node: str) -> Load:
+    """As a generated stub calls: without a view or a call id."""
+    message = messages().GetRequest if operation == "GET" else partial(messages().SetRequest, value=bytes(32))
+    batch = [message(key=b"key-%012x" % (KEYS - 1 - index)).SerializeToString() for index in range(DEPTH)]
+
+    def send(requests: int) -> None:
+        with GRPCConnection(ports[node], f"/kv.Kv/{operation.title()}") as connection:
+            for sent in range(0, requests, DEPTH):
+                connection.call(batch[: requests - sent])
+
+    return send
+
+
+def replicated(options: Namespace) -> Counts:
+    ports = {node: free_port() for node in ("n1", "n2", "n3")}
+    addresses = {node: f"127.0.0.1:{port}" for node, port in ports.items()}
+    with counted_cluster(list(ports), shards=1, grpc_listen=addresses) as counter:
+        for place, role in enumerate(("the primary", "a replica")):
+            counts = counter.steadily(partial(counter.native, "GET", DEPTH), options.requests, at=place)
+            yield f"GET P={DEPTH}, three replicas, at {role}", counts[place]
+        counts = counter.steadily(partial(counter.native, "SET", DEPTH), options.requests)
+        yield f"SET P={DEPTH}, three replicas, at the primary", counts[0]
+        yield f"SET P={DEPTH}, three replicas, at a replica", sum(counts[1:]) // 2
+        for operation in GET_PERCENT:
+            counts = counter.steadily(partial(over_grpc, operation, ports), options.requests // 4)
+            yield f"{operation} P={DEPTH}, three replicas, over gRPC at the primary", counts[0]
+
+
+PARTS = {"alone": (alone, 1.05), "replicated": (replicated, 1.15)}
+"""What is counted, and how many times the recorded number it may be."""
+
+
+def measure(report: Report, options: Namespace, parts: dict[str, tuple[Callable[[Namespace], Counts], float]]) -> None:
+    recorded = json.loads(RECORDED.read_text()) if RECORDED.exists() else {}
+    measured, failures = {}, []
+    for counts, tolerance in parts.values():
+        for name, needed in counts(options):
+            measured[name], known = needed, recorded.get(name, 0)
+            report.row({"": name, "instructions": needed} | ({} if options.save else {"recorded": known}))
+            if needed > known * tolerance:
+                failures.append(name)
     if options.save:
         (options.save / RECORDED.name).write_text(json.dumps({**recorded, **measured}, indent=2) + "\n")
     elif failures:
-        raise MeasureError(f"{', '.join(failures)}: more than 5 % above what is recorded; if that is meant: --save")
+        raise MeasureError(f"{'; '.join(failures)}: too far above what is recorded; if that is meant: --save")

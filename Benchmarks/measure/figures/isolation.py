@@ -14,10 +14,11 @@ from functools import partial
 from threading import Event
 
 from cluster import one_node
+from programs import messages
 from report import Report
 from samples import in_turns, middle, ratios, spread
 from servers import Result, Server
-from wire import GET_SHARD_CONTENTS, GET_STATUS, Connection, decode, encode
+from wire import GET_SHARD_CONTENTS, GET_STATUS, Connection
 
 OPTIONS = {"rounds": (int, 7, 1, "pairs of runs"), "seconds": (float, 1.0, 0.3, "of a run")}
 KEYS, TARGET = 1000, 2
@@ -60,8 +61,9 @@ def reader(server: Server, shard: int) -> Client:
     pages, token = [], b""
     with Connection(server.port, GET_SHARD_CONTENTS) as connection:
         while token or not pages:
-            pages.append([encode({1: shard, 2: token, 3: 1 << 20})])
-            token = decode(connection.call(pages[-1])[0]).get(2)
+            request = messages().GetShardContentsRequest(shard=shard, page_token=token, max_page_bytes=1 << 20)
+            pages.append([request.SerializeToString()])
+            token = messages().GetShardContentsResponse.FromString(connection.call(pages[-1])[0]).next_page_token
     return GET_SHARD_CONTENTS, pages
 
 

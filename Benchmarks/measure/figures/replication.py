@@ -1,35 +1,34 @@
-"""What three replicas cost: a Set beside Valkey, a conditional Set beside etcd, and Gets that need a second trip.
+"""What three replicas cost: a Set beside Valkey, hot keys, a log, the replicating client, and etcd's transactions.
 
-One shard; keys of 16 B, values of 32 B. CPU is that of all three servers, which share one core; the load has another.
-Runs take turns. Figures are the median of all rounds, and the least and the greatest.
+One shard unless a row says more; keys of 16 B, values of 32 B. Writes go to the primary, and carry call ids. CPU is
+that of all servers, which share one core; the load has another. Runs take turns. A ratio is that of two runs side by
+side: the median of all rounds, and the least and the greatest.
 """
 
 from __future__ import annotations
 
 import os
-import signal
 import socket
 import tempfile
 import time
 from argparse import Namespace
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from functools import partial
 
-from cluster import Cluster, all_on, metric
+from cluster import Cluster, all_on, in_a_ring
+from etcd import etcd, transactions
 from processes import Process, cores_for, eventually, flags, free_port
-from programs import VERSIONS, MeasureError, call, debian_program
+from programs import MeasureError, messages, swift_client
 from report import Report
-from samples import in_turns, middle, ratios, spread
-from servers import Result, Server, serving
-from wire import SET, Connection, GRPCConnection, decode, encode
+from samples import Results, in_turns, middle, ratios, spread
+from servers import Result, Server, listed, result, serving
+from wire import SET, Connection, GRPCConnection
 
-OPTIONS = {
-    "rounds": (int, 5, 1, "runs of each"),
-    "seconds": (float, 1.0, 0.3, "of a run"),
-    "older": (str, "", "", "another shardkv program, whose reads are compared"),
-}
+OPTIONS = {"rounds": (int, 5, 3, "runs of each"), "seconds": (float, 1.0, 0.5, "of a run")}
 NODES, CALLERS, VALUE = ("n1", "n2", "n3"), 64, bytes(32)
+BUSY = {"connections": 16, "depth": 16}
 Writer = Generator[bytes, bytes, None]
 """Yields the requests for one key, and is sent their answers."""
 
@@ -38,11 +37,28 @@ def three(**options: object) -> Cluster:
     return Cluster(3, all_on(*NODES, shards=1), threads=1, **options)
 
 
+def on_disks(folder: str, level: str) -> dict[str, object]:
+    return {"data_dir": {node: f"{folder}/{level}-{node}" for node in NODES}, "durability": level}
+
+
 def with_cpu(servers: list[Process], run: Callable[[], Result]) -> Result:
     before = sum(server.cpu_seconds for server in servers)
-    operations = run()["ops"]
+    measured = run()
     seconds = sum(server.cpu_seconds for server in servers) - before
-    return {"cpu_us": 1e6 * seconds / operations, "per_cpu_second": operations / seconds}
+    return {**measured, "cpu_us": 1e6 * seconds / measured["ops"], "per_cpu_second": measured["ops"] / seconds}
+
+
+def load_on(cluster: Cluster, options: Namespace, **load: object) -> Callable[[], Result]:
+    """Without a warm-up, whose requests would cost CPU and not be counted."""
+    return partial(
+        with_cpu, cluster.processes, partial(cluster.routed().run, seconds=options.seconds, warmup=0, **load)
+    )
+
+
+def compared(runs: dict[str, Results], field: str, unit: str, target: object) -> dict[str, object]:
+    """The cells of two kinds of runs, and of the first beside the second."""
+    cells = {f"{name}, {unit}": f"{middle(results, field):,.2f}" for name, results in runs.items()}
+    return {**cells, " / ".join(runs): spread(ratios(*runs.values(), field)), "target": target}
 
 
 def has_replicated(valkey: Server) -> bool:
@@ -51,86 +67,142 @@ def has_replicated(valkey: Server) -> bool:
         return answers.readline() + answers.readline() == "+OK\n:2\n"
 
 
-def sets(report: Report, options: Namespace) -> None:
-    report.text("Valkey answers a Set before its two replicas have it, ShardKV afterwards. 16 connections.")
+@contextmanager
+def valkeys(count: int) -> Iterator[tuple[list[Server], list[Process]]]:
+    """Primaries with two replicas each, and the processes of all. No replica is dropped for falling behind."""
     with ExitStack() as stack:
-        cluster, folder = stack.enter_context(three()), stack.enter_context(tempfile.TemporaryDirectory())
-        diskless = flags({"dir": folder, "repl_diskless_sync_delay": 0, "repl_diskless_load": "swapdb"})
-        valkey = stack.enter_context(serving("valkey", options=diskless))
-        follow = [*diskless, "--replicaof", "127.0.0.1", valkey.port]
-        peers = [valkey.process, *(stack.enter_context(serving("valkey", options=follow)).process for _ in range(2))]
-        replicated = partial(eventually, "Valkey's replicas have all", partial(has_replicated, valkey))
-        for server in (valkey, cluster.nodes["n1"]):
-            server.fill(depth=64)
-        replicated()
-        view, primary = cluster.view("1")
-
-        def theirs(**load: object) -> Result:
-            run = valkey.run(**load)
-            replicated()
-            return run
-
-        for depth in (1, 16):
-            load = {"get_percent": 0, "depth": depth, "seconds": options.seconds, "warmup": 0}
-            ours = partial(cluster.nodes[primary].run, view=f"{view:x}", **load)
-            sides = {"ShardKV": (cluster.processes, ours), "Valkey": (peers, partial(theirs, **load))}
-            runs = in_turns(options.rounds, {name: partial(with_cpu, *side) for name, side in sides.items()})
-            cells = {f"{name}, µs": f"{middle(results, 'cpu_us'):.2f}" for name, results in runs.items()}
-            ratio = spread(ratios(runs["ShardKV"], runs["Valkey"], "cpu_us"))
-            report.row({"CPU of a Set": f"P={depth}", **cells, "ShardKV / Valkey": ratio})
+        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="shardkv-measure."))
+        common = flags({"dir": folder, "repl_diskless_sync_delay": 0, "repl_diskless_load": "swapdb"})
+        common += ["--client-output-buffer-limit", "replica", 0, 0, 0]
+        primaries = [stack.enter_context(serving("valkey", options=common)) for _ in range(count)]
+        follow = [[*common, "--replicaof", "127.0.0.1", primary.port] for primary in primaries]
+        replicas = [stack.enter_context(serving("valkey", options=each)) for each in follow * 2]
+        wait_for_replicas(primaries)
+        yield primaries, [server.process for server in primaries + replicas]
 
 
-def conditional_sets(key: bytes) -> Writer:
-    """SetRequest of kv.proto: first if_absent, then if_version."""
-    condition = {9: True}
+def wait_for_replicas(primaries: Sequence[Server]) -> None:
+    for primary in primaries:
+        eventually("Valkey's replicas have all", partial(has_replicated, primary))
+
+
+SETS = [
+    (3, 1, {"1 × 1": (1, 1, 1.4), "16 × 1": (16, 1, 1.1), "16 × 16": (16, 16, 1.0)}, {}),
+    (5, 64, {"16 × 16, five nodes, 64 shards": (16, 16, 1.2)}, {}),
+    (3, 1, {"4 × 1, values of 64 KiB": (4, 1, 1.6)}, {"value_bytes": 65536, "keys": 1000}),
+]
+"""Nodes, shards, rows with their clients, requests in flight and target, and the records."""
+
+
+def sets(report: Report, options: Namespace) -> None:
+    report.text(
+        "CPU of a Set. Valkey answers before its two replicas have it, ShardKV afterwards. Beside five nodes, Valkey\n"
+        "has five primaries with two replicas each. On both sides a client then has a connection to each primary."
+    )
+    for nodes, shards, rows, records in SETS:
+        with ExitStack() as stack:
+            cluster = stack.enter_context(Cluster(nodes, in_a_ring(nodes, shards, replicas=3), threads=1))
+            primaries, peers = stack.enter_context(valkeys(min(nodes, shards)))
+            ports = listed(primaries[shard % len(primaries)].port for shard in range(shards))
+            valkey = replace(primaries[0], routing={"primaries": ports})
+            for server in (valkey, cluster.routed()):
+                server.fill(connections=4, depth=4 if records else 64, **records)
+            wait_for_replicas(primaries)
+            spread_over = len({cluster.view(shard)[1] for shard in cluster.owners})
+            if spread_over != len(primaries):
+                raise MeasureError(f"the primaries are on {spread_over} of {nodes} nodes")
+            for name, (clients, depth, target) in rows.items():
+                load = {"get_percent": 0, "connections": clients, "depth": depth, **records}
+                run = partial(valkey.run, seconds=options.seconds, warmup=0, **load)
+                theirs = partial(with_cpu, peers, partial(until_replicated, run, primaries))
+                runs = in_turns(options.rounds, {"ShardKV": load_on(cluster, options, **load), "Valkey": theirs})
+                report.row({"clients × in flight": name, **compared(runs, "cpu_us", "µs", target)})
+
+
+def until_replicated(run: Callable[[], Result], primaries: Sequence[Server]) -> Result:
+    measured = run()
+    wait_for_replicas(primaries)
+    return measured
+
+
+def zipf(report: Report, options: Namespace) -> None:
+    report.text("90 % Gets of 100,000 keys, at all replicas. A Get of a key under a write waits for the commit.")
+    with three() as cluster:
+        cluster.routed().fill(depth=64)
+        mix = partial(load_on, cluster, options, get_percent=90, **BUSY)
+        runs = in_turns(options.rounds, {"Zipf": mix(distribution="zipf"), "uniform": mix()})
+    report.row({"CPU of a request": "16 × 16", **compared(runs, "cpu_us", "µs", 1.1)})
+
+
+def log(report: Report, options: Namespace) -> None:
+    report.text("Each of the three replicas has a log; all logs are on one disk.")
+    with ExitStack() as stack:
+        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="shardkv-measure."))
+        clusters = {level: stack.enter_context(three(**on_disks(folder, level))) for level in ("logged", "durable")}
+        clusters["memory"] = stack.enter_context(three())
+        for cluster in clusters.values():
+            cluster.routed().fill(depth=64)
+
+        def turns(*levels: str, **load: object) -> dict[str, Results]:
+            loads = {level: load_on(clusters[level], options, get_percent=0, **load) for level in levels}
+            if "memory" in levels:
+                loads["logged"] = partial(
+                    with_cpu, clusters["logged"].processes, partial(until_flushed, loads["logged"])
+                )
+            return in_turns(options.rounds, loads)
+
+        runs = turns("logged", "memory", **BUSY)
+        report.row({"CPU of a Set": "16 × 16", **compared(runs, "cpu_us", "µs", 1.4)})
+        runs = turns("durable", "logged", connections=64, depth=64)
+        report.row({"throughput": "64 × 64", **compared(runs, "ops_per_second", "Sets/s", "at least 0.6")})
+
+
+def until_flushed(run: Callable[[], Result]) -> Result:
+    """A log is flushed twice a second, and that belongs to the run's CPU."""
+    measured = run()
+    time.sleep(0.6)
+    return measured
+
+
+def replicating(report: Report, options: Namespace) -> None:
+    report.text(
+        "Median latency of a Set of one Swift caller: by the replicating client, and through the primary. The delay is\n"
+        "that of each way between any two hosts. A relay before each server adds it, and some µs of its own."
+    )
+    for delay, target in ((500, 0.65), (0, "–")):
+        with three(delay_microseconds=delay) as cluster:
+
+            def call(replicates: str) -> Result:
+                load = {"shardmap": cluster.map, "operation": "set", "callers": 1, "keys": 1000, "warmup": 0.1}
+                load |= {"seconds": options.seconds, "replicate": replicates}
+                return result(Process(swift_client(), *flags(load), cores=cores_for(1)[1]))
+
+            runs = in_turns(options.rounds, {"replicating": partial(call, "true"), "primary": partial(call, "false")})
+        report.row({"delay": f"{delay / 1000} ms", **compared(runs, "p50_us", "µs", target)})
+
+
+def conditional_sets(key: bytes, value: bytes) -> Writer:
+    """First if_absent, then if_version. Each key has a client of its own."""
+    kv, condition = messages(), {"if_absent": True}
+    call = kv.CallId(client=int.from_bytes(key[:8], "little") | 1)
     while True:
-        answer = decode((yield encode({1: key, 2: VALUE, **condition, 12: True})))
-        if answer.keys() != {4, 5}:
+        call.number += 1
+        call.first_open, call.began_ms = call.number, int(time.time() * 1000)
+        request = kv.SetRequest(key=key, value=value, call=call, with_version=True, **condition)
+        answer = kv.SetResponse.FromString((yield request.SerializeToString()))
+        if answer.condition_failed:
             raise MeasureError(f"a conditional Set changed nothing: {answer}")
-        condition = {10: answer[4], 11: answer[5]}
+        condition = {"if_version": answer.version}
 
 
-def transactions(key: bytes) -> Writer:
-    """TxnRequest of etcd's rpc.proto: a put, if the key's mod_revision is that of the last answer."""
-    revision, put = 0, encode({2: encode({1: key, 2: VALUE})})
-    while True:
-        answer = decode((yield encode({1: encode({2: 2, 3: key, 6: revision}), 2: put})))
-        if not answer.get(2):
-            raise MeasureError(f"a transaction changed nothing: {answer}")
-        revision = decode(answer[1])[3]
-
-
-def write(connect: Callable[[], Connection], writer: Callable[[bytes], Writer], seconds: float) -> Result:
-    writers = [writer(os.urandom(16)) for _ in range(CALLERS)]
+def write(connect: Callable[[], Connection], writer: Callable[[bytes, bytes], Writer], seconds: float) -> Result:
+    writers = [writer(os.urandom(16), VALUE) for _ in range(CALLERS)]
     requests, count, end = [next(each) for each in writers], 0, time.monotonic() + seconds
     with connect() as connection:
         while time.monotonic() < end:
             requests = [each.send(answer) for each, answer in zip(writers, connection.call(requests))]
             count += CALLERS
     return {"ops": count}
-
-
-def is_leader(port: int) -> bool:
-    with GRPCConnection(port, "/etcdserverpb.Maintenance/Status") as connection:
-        status = decode(connection.call([b""])[0])
-    return status.get(4) == decode(status[1])[2]
-
-
-@contextmanager
-def etcd(folder: str) -> Iterator[tuple[list[Process], int]]:
-    """Three members, and the leader's port."""
-    ports, peers = [free_port() for _ in NODES], {node: f"http://127.0.0.1:{free_port()}" for node in NODES}
-    command = [*debian_program("etcd", "etcd-server"), "--initial-cluster", ",".join(map("=".join, peers.items()))]
-    with ExitStack() as stack:
-        members = []
-        for node, port in zip(NODES, ports):
-            own = {"name": node, "data_dir": f"{folder}/etcd-{node}"}
-            own |= dict.fromkeys(["listen_client_urls", "advertise_client_urls"], f"http://127.0.0.1:{port}")
-            own |= dict.fromkeys(["listen_peer_urls", "initial_advertise_peer_urls"], peers[node])
-            members.append(stack.enter_context(Process(*command, *flags(own), cores=cores_for(1)[0])))
-            # After SIGTERM a leader waits for a successor.
-            stack.callback(members[-1].send, signal.SIGKILL)
-        yield members, eventually("etcd has a leader", lambda: next(filter(is_leader, ports), None))
 
 
 def conditional(report: Report, options: Namespace) -> None:
@@ -141,7 +213,7 @@ def conditional(report: Report, options: Namespace) -> None:
     for name, place in (("in memory", "/dev/shm"), ("with a log", None)):
         with ExitStack() as stack:
             folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="shardkv-measure.", dir=place))
-            disk = {} if place else {"data_dir": {node: f"{folder}/{node}" for node in NODES}, "durability": "durable"}
+            disk = {} if place else on_disks(folder, "durable")
             ports = {node: free_port() for node in NODES}
             addresses = {node: f"127.0.0.1:{port}" for node, port in ports.items()}
             cluster = stack.enter_context(three(grpc_listen=addresses, **disk))
@@ -158,39 +230,10 @@ def conditional(report: Report, options: Namespace) -> None:
             }
             runs = in_turns(options.rounds, loads)
         cells = {side: f"{middle(results, 'per_cpu_second'):,.0f}" for side, results in runs.items()}
-        ratio = spread(ratios(runs["ShardKV, gRPC"], runs["etcd, gRPC"], "per_cpu_second"))
-        report.row({"writes per CPU second": name, **cells, "ShardKV / etcd, gRPC": ratio})
+        cells["ShardKV / etcd, gRPC"] = spread(ratios(runs["ShardKV, gRPC"], runs["etcd, gRPC"], "per_cpu_second"))
+        ports_compared = ratios(runs["ShardKV, gRPC"], runs["ShardKV, own protocol"], "cpu_us")
+        cells["CPU, gRPC / own protocol, target 2.5"] = spread(ports_compared)
+        report.row({"writes per CPU second": name, **cells})
 
 
-def requests_at(address: str, method: str) -> int:
-    return int(metric(address, rf'requests_total{{method="[\w.]*\b{method}"}}'))
-
-
-def reads(report: Report, options: Namespace) -> None:
-    report.text(
-        f"90 % Gets of 100,000 keys by Zipf's law. {CALLERS} callers are spread over the nodes, which take Sets to\n"
-        "the primary. A second trip is a replica's Resolve; Gets that wait at the primary are not counted."
-    )
-    addresses = {node: f"127.0.0.1:{free_port()}" for node in NODES}
-    with ExitStack() as stack:
-        clusters = {"ShardKV": stack.enter_context(three(admin_listen=addresses))}
-        if options.older:
-            VERSIONS["older"] = f"older: {call(options.older, '--version').strip()}"
-            clusters["older"] = stack.enter_context(three(release=options.older))
-        load = {"get_percent": 90, "distribution": "zipf", "connections": CALLERS, "seconds": options.seconds}
-        loads = {}
-        for name, cluster in clusters.items():
-            # In a release whose clients replicate, a node keeps a Set to itself.
-            for node in cluster.nodes.values():
-                node.fill(depth=64)
-            loads[name] = partial(cluster.nodes["n1"].run, ports=",".join(map(str, cluster.ports.values())), **load)
-        runs = in_turns(options.rounds, loads)
-        trips, gets = (sum(requests_at(at, method) for at in addresses.values()) for method in ("Resolve", "Get"))
-    for name, results in runs.items():
-        share = f"{100 * trips / gets:.2f} % of {gets:,}" if name == "ShardKV" else "–"
-        fields = {"calls a second": "ops_per_second", "p99 µs": "p99_us", "p99 µs of Gets": "get_p99_us"}
-        cells = {column: f"{middle(results, field):,.0f}" for column, field in fields.items()}
-        report.row({"": name, "Gets with a second trip": share, **cells})
-
-
-PARTS = {"sets": sets, "conditional": conditional, "reads": reads}
+PARTS = {"sets": sets, "zipf": zipf, "log": log, "replicating": replicating, "conditional": conditional}

@@ -7,6 +7,7 @@
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are stored as they are");
 
+static inline uint64_t load64(const uint8_t *bytes) { uint64_t value; memcpy(&value, bytes, 8); return value; }
 static inline uint32_t load32(const uint8_t *bytes) { uint32_t value; memcpy(&value, bytes, 4); return value; }
 static inline uint16_t load16(const uint8_t *bytes) { uint16_t value; memcpy(&value, bytes, 2); return value; }
 static inline void store32(uint8_t *bytes, uint32_t value) { memcpy(bytes, &value, 4); }

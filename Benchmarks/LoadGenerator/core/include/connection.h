@@ -15,10 +15,21 @@ typedef struct {
 /// Room for `count` more bytes at the end.
 uint8_t *buffer_reserve(Buffer *buffer, size_t count);
 
+/// A client's calls to one shard.
+typedef struct {
+    /// How many calls have begun, and how many of the first ones have all ended.
+    uint64_t begun, closed;
+    /// What the last refusal said: how far the server's clock is ahead, modulo 2^64, and the shard's floor.
+    uint64_t clock_offset, floor;
+} CallSeries;
+
 typedef struct {
     /// When it was sent (closed loop) or due (open loop), in monotonic nanoseconds.
     uint64_t started;
     uint64_t key;
+    /// Of a write.
+    CallSeries *series;
+    uint64_t call_number;
     uint32_t value_bytes;
     uint8_t operation;
     bool is_waiting;
@@ -33,7 +44,9 @@ typedef struct {
     uint32_t ring_mask;
     /// The number of the next request, and of the oldest without a reply.
     uint32_t next, oldest;
-    uint32_t waiting;
+    /// The random number in its call ids, and a series for each shard.
+    uint64_t client;
+    CallSeries *series;
     bool wants_write;
     /// Bytes not sent yet, and the incomplete reply at the input's end.
     Buffer output, partial;

@@ -16,6 +16,16 @@ static inline void write_key(uint64_t index, uint8_t *bytes) {
     for (int place = 0; place < 12; place++) bytes[4 + place] = (uint8_t)digits[index >> (44 - 4 * place) & 15];
 }
 
+/// The key's shard, counted from 0: FNV-1 of its bytes.
+static inline uint32_t shard_of_key(uint64_t index, uint32_t shards) {
+    if (shards == 1) return 0;
+    uint8_t key[KEY_BYTES];
+    write_key(index, key);
+    uint32_t hash = 2166136261;
+    for (int place = 0; place < KEY_BYTES; place++) hash = hash * 16777619 ^ key[place];
+    return hash % shards;
+}
+
 typedef enum { DISTRIBUTION_UNIFORM, DISTRIBUTION_ZIPF, DISTRIBUTION_SEQUENTIAL } Distribution;
 
 typedef struct {

@@ -16,8 +16,11 @@ typedef struct {
     const Protocol *protocol;
     const char *host;
     uint16_t port;
-    /// If there are any, connections go to these in turn instead.
+    /// The nodes, to each of which a client has one connection: those of --primaries and --replicas, or else `port`.
     uint16_t ports[MAX_PORTS], port_count;
+    uint32_t shards;
+    /// For each shard, its primary's place in `ports`; NULL = all are at the first one.
+    uint8_t *primaries;
     bool uses_tls;
     /// The server's process, whose CPU time is counted; 0 = not counted.
     int pid;
@@ -26,8 +29,9 @@ typedef struct {
     uint64_t keys, first, stride;
     Distribution distribution;
     ValueSizes value_sizes;
+    /// How many clients there are, and how many requests each has in flight.
     uint32_t connections, depth;
-    /// Open loop: requests per second over all connections; 0 = closed loop.
+    /// Open loop: requests per second over all connections, to one node; 0 = closed loop.
     double rate;
     double seconds, warmup_seconds;
     /// Ends after so many requests rather than after `seconds`; 0 = by time.

@@ -7,12 +7,18 @@
 
 typedef enum { OPERATION_GET, OPERATION_SET, OPERATION_DELETE } Operation;
 
+/// Names a write: CallId of kv.proto.
+typedef struct {
+    uint64_t client, number, first_open, began_milliseconds;
+} CallId;
+
 typedef struct {
     Operation operation;
     /// Comes back in the reply, where the protocol has such a thing.
     uint32_t id;
     uint64_t key;
     uint32_t value_bytes;
+    CallId call;
 } Request;
 
 /// What all requests of a run share.
@@ -22,12 +28,8 @@ typedef struct {
     uint64_t ttl_milliseconds;
     /// A key lives up to so much longer, each its own time.
     uint64_t ttl_spread_milliseconds;
-    /// The view that requests are routed by; 0 = none.
+    /// The view that writes name; 0 = none, so that any replica takes them to the primary.
     uint64_t view;
-    uint64_t writer;
-    uint64_t version_time;
-    /// Milliseconds since 1970.
-    uint64_t now;
 } RequestContext;
 
 typedef enum {
@@ -35,8 +37,8 @@ typedef enum {
     /// A Set or Delete was carried out; from our own server also: a Get found nothing (no payload says both).
     REPLY_DONE,
     REPLY_MISSING,
-    /// A write came after one of a greater version, of another connection, and changed nothing: no error.
-    REPLY_SUPERSEDED,
+    /// The shard has not executed the write, because its call began too early.
+    REPLY_TOO_OLD,
     /// From the echo server: only its length says anything.
     REPLY_ECHO,
     /// Answers no request.
@@ -50,6 +52,8 @@ typedef struct {
     /// The value, or what an error says. Points into the input.
     const uint8_t *bytes;
     size_t count;
+    /// REPLY_TOO_OLD: the server's clock, and the time after which calls must begin.
+    uint64_t server_milliseconds, floor_milliseconds;
 } Reply;
 
 typedef struct {
