@@ -1,6 +1,29 @@
 # shellcheck shell=bash
 # For other scripts to source: what has to be on the machine before ShardKV can be built.
 
+# All debug builds and their tests take these options: with others, SwiftPM would build everything anew.
+# shellcheck disable=SC2034
+debug_options=(--disable-index-store -Xswiftc -warnings-as-errors --explicit-target-dependency-import-check error)
+
+# step NAME says how long the step before took, and begins the next one. Without a name it only ends one.
+step() {
+    if [ -n "${step_name:-}" ]; then echo "== $step_name: $((SECONDS - step_began)) s" >&2; fi
+    step_name=${1:-} step_began=$SECONDS
+    if [ -n "$step_name" ]; then echo "== $step_name" >&2; fi
+}
+
+# beside LOG COMMAND… runs a command in the background, with its output in a file. `wait "$job"` gives its exit code.
+# If the script ends first, the command and its children end too.
+beside() {
+    local log=$1
+    shift
+    set -m
+    "$@" >"$log" 2>&1 </dev/null &
+    job=$!
+    set +m
+    trap 'kill -- "-$job" 2>/dev/null || true' EXIT
+}
+
 fail() {
     echo "error: $*" >&2
     exit 1

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Everything that has to pass before a change lands: lint, generated sources, a build without warnings, all tests, and
-# no request that needs more instructions than recorded. Each step says how long it took.
+# Lint, generated sources, one debug build without warnings, the unit tests, and the tests of real processes and
+# clients. Each step says how long it took. scripts/test-slow.sh has the rest.
 #
 #   scripts/test.sh [--quick]
 #
@@ -15,18 +15,11 @@ case "$*" in
 *) fail "unknown arguments: $*; see --help" ;;
 esac
 cd "$(dirname "$0")/.."
-install_missing protoc-c:protobuf-c-compiler protoc:protobuf-compiler shellcheck:shellcheck make:make cc:gcc \
-    valgrind:valgrind
-
-name=""
-step() {
-    if [ -n "$name" ]; then echo "== $name: $((SECONDS - began)) s" >&2; fi
-    name=$1 began=$SECONDS
-    echo "== $name" >&2
-}
+install_missing protoc-c:protobuf-c-compiler protoc:protobuf-compiler shellcheck:shellcheck make:make cc:gcc
+export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
 
 step "lint"
-swift format lint --strict -r --configuration .swift-format Package.swift Sources Tests
+swift format lint --strict --parallel -r --configuration .swift-format Package.swift Sources Tests
 shellcheck -x scripts/*.sh clients/python/tools/*.sh .ci/run
 
 step "generated sources"
@@ -34,64 +27,42 @@ scripts/generate-proto.sh --check
 clients/python/tools/generate-proto.sh --check
 python3 proto/conformance/generator --check
 
-# The same options for building and testing, or the tests would build everything anew.
-checks=(-Xswiftc -warnings-as-errors --explicit-target-dependency-import-check error)
-export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
+step "build"
+swift build --build-tests "${debug_options[@]}"
+# One test at a time: those with deadlines must not wait for a core behind those that compute.
+tests=(swift test "${debug_options[@]}" --skip-build --no-parallel)
 if [ -n "$quick" ]; then
-    step "build"
-    swift build --build-tests "${checks[@]}"
     step "tests without processes"
-    swift test "${checks[@]}" --no-parallel --skip 'IntegrationTests|KVRegistryTests'
-    exit
+    exec "${tests[@]}" --skip 'IntegrationTests|KVRegistryTests'
 fi
 
-step "release build"
-# The tests of processes run the program that users run.
-swift build -c release
-programs=$(swift build -c release --show-bin-path)
-export SHARDKV_BINARY=$programs/shardkv SHARDKV_FAKE_CLUSTER=$programs/shardkv-fake-cluster
-
-# The next steps wait for servers much of the time. The debug build takes the CPU that they leave.
-nice -n 19 swift build --build-tests "${checks[@]}" >.build/debug-build.log 2>&1 &
-debug_build=$!
-trap 'kill "$debug_build" 2>/dev/null || true' EXIT
-
-step "instructions per request"
-# A change that is meant to cost more records so: python3 Benchmarks/measure instructions --save
-python3 Benchmarks/measure instructions
-
-step "measuring tool"
-python3 Benchmarks/measure test
-
-step "Python client"
-scripts/test-python.sh
-
-step "gRPC port"
-scripts/test-grpc.sh
-
-step "C client"
-make -C clients/c --silent check check-sanitizers
-# valgrind takes some thirty times as long for the same.
-SHARDKV_FUZZ_ITERATIONS=300 make -C clients/c --silent check-valgrind
-
-step "rest of the debug build"
-wait "$debug_build" || fail "the debug build failed: $(cat .build/debug-build.log)"
-trap - EXIT
-
-step "simulation"
-scripts/simulate.sh --histories "${SHARDKV_SIMULATIONS:-300}" --seed 1
-
-step "requests that no client would send"
-scripts/fuzz.sh --seconds "${SHARDKV_FUZZ_SECONDS:-60}" --seed 1
-
-step "all tests"
+step "programs that the tests start"
 provide_etcd
 provide_prometheus
-# Short chaos runs among them, and the rules left out that they have to notice.
-# One at a time: tests with deadlines must not wait for a core behind those that compute.
-SHARDKV_CHAOS=1 swift test "${checks[@]}" --no-parallel 2>&1 | tee .build/tests.log || {
-    # The last of these lines is the runner's summary.
-    echo "== what failed"
-    grep '^✘' .build/tests.log | cut -c -2000
-    exit 1
+programs=$(swift build --show-bin-path)
+export SHARDKV_BINARY=$programs/shardkv SHARDKV_FAKE_CLUSTER=$programs/shardkv-fake-cluster
+
+clients() {
+    step_name=""
+    step "Python client"
+    scripts/test-python.sh
+    step "gRPC port"
+    scripts/test-grpc.sh
+    step "C client"
+    make -C clients/c --silent check
+    step
 }
+
+step "Swift tests, and the clients' tests beside them"
+beside .build/clients.log clients
+failed=()
+"${tests[@]}" 2>&1 | tee .build/tests.log || failed+=("the Swift tests")
+wait "$job" || failed+=("the clients' tests")
+cat .build/clients.log
+step
+if [ ${#failed[@]} -gt 0 ]; then
+    printf '== failed: %s\n' "${failed[@]}"
+    grep '^✘' .build/tests.log | cut -c -2000 || true
+fi
+grep 'Test run with' .build/tests.log | tail -n 1
+[ ${#failed[@]} -eq 0 ]

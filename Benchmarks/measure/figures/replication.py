@@ -166,7 +166,7 @@ def until_flushed(run: Callable[[], Result]) -> Result:
 
 def replicating(report: Report, options: Namespace) -> None:
     report.text(
-        "Median latency of a Set of one Swift caller: by the replicating client, and through the primary. The delay is\n"
+        "Median latency of one Swift caller's Set: by the replicating client, and through the primary. The delay is\n"
         "that of each way between any two hosts. A relay before each server adds it, and some µs of its own."
     )
     for delay, target in ((500, 0.65), (0, "–")):
