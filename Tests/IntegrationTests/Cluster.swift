@@ -1,4 +1,6 @@
 import Foundation
+import KVWire
+import Synchronization
 import Testing
 
 /// Real servers on free loopback ports, and the shard map file that they follow. Used by one task at a time.
@@ -6,7 +8,8 @@ final class Cluster: @unchecked Sendable {
     let directory: URL
     let nodes: [String]
     private let ports: [String: Int]
-    private let shardCount: Int
+    /// With links, the map names these in place of the servers' own ports.
+    let links: [String: Link]
     private(set) var servers: [String: RunningProcess] = [:]
     private let options: [String]
     private let keepsData: Bool
@@ -16,19 +19,22 @@ final class Cluster: @unchecked Sendable {
     var mapPath: String { directory.appendingPathComponent("map.json").path }
 
     /// Writes the map of `shards` (the members of shard 1, 2, …) and starts a server for each node.
-    /// - Parameter keepsData: each has a data directory.
+    /// - Parameters:
+    ///   - keepsData: each has a data directory.
+    ///   - hasLinks: all others reach a node through its link.
     init(
         nodes: Int,
         shards: [[Int]],
         options: [String] = [],
         keepsData: Bool = false,
+        hasLinks: Bool = false,
         starts: Bool = true
     ) throws {
         self.nodes = (1...nodes).map { "n\($0)" }
         self.options = options
         self.keepsData = keepsData
-        shardCount = shards.count
         ports = Dictionary(uniqueKeysWithValues: zip(self.nodes, try freePorts(nodes)))
+        links = hasLinks ? try ports.mapValues(Link.init(to:)) : [:]
         directory = FileManager.default.temporaryDirectory.appendingPathComponent(
             "shardkv-cluster-\(UUID().uuidString)"
         )
@@ -51,7 +57,8 @@ final class Cluster: @unchecked Sendable {
     /// - Parameter command: runs the server: its words go before the server's.
     func start(_ node: String, map: String? = nil, options: [String] = [], by command: [String] = []) throws {
         let data = keepsData ? ["--data-dir", dataPath(node)] : []
-        let words = ["server", "--shardmap", map ?? mapPath, "--node", node] + data + self.options + options
+        let listen = links.isEmpty ? [] : ["--listen", "127.0.0.1:\(port(node))"]
+        let words = ["server", "--shardmap", map ?? mapPath, "--node", node] + data + listen + self.options + options
         servers[node] = try RunningProcess(
             command.isEmpty ? words : command.dropFirst() + [Binary.path] + words,
             executable: command.first ?? Binary.path,
@@ -70,7 +77,7 @@ final class Cluster: @unchecked Sendable {
     /// The map of the seed's form in which shard i belongs to `shards[i - 1]`.
     func mapText(_ shards: [[Int]], nodes: [String]? = nil) -> String {
         let nodeList = (nodes ?? self.nodes).map {
-            "\"\($0)\": {\"address\": \"127.0.0.1\", \"port\": \(ports[$0]!)}"
+            "\"\($0)\": {\"address\": \"127.0.0.1\", \"port\": \(links[$0]?.port ?? port($0))}"
         }
         let shardList = shards.enumerated().map { index, members in
             "\"\(index + 1)\": [\(members.map { "\"n\($0)\"" }.joined(separator: ", "))]"
@@ -109,6 +116,49 @@ final class Cluster: @unchecked Sendable {
         return lines
     }
 
+    /// The members of shard 1 as this node knows them, the primary first.
+    func members(at node: String) throws -> [String] {
+        try RawConnection.toServer(at: port(node)).call([GetViewRequest(shard: 1)])[0].members.map(\.node)
+    }
+
+    /// Starts an etcd that lives as long as the result does.
+    func startEtcd() async throws -> (process: RunningProcess, port: Int) {
+        let ports = try freePorts(2)
+        let (client, peer) = ("http://127.0.0.1:\(ports[0])", "http://127.0.0.1:\(ports[1])")
+        let etcd = try RunningProcess(
+            [
+                "--data-dir", "\(directory.path)/etcd", "--listen-client-urls", client, "--advertise-client-urls",
+                client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster",
+                "default=\(peer)", "--log-level", "error",
+            ],
+            executable: try tool("etcd")
+        )
+        try await eventually("etcd listens") { canConnect("127.0.0.1", ports[0]) }
+        return (etcd, ports[0])
+    }
+
+    /// A library for LD_PRELOAD that sets the wall clock of a process ahead.
+    func clockLibrary(aheadMilliseconds: Int) async throws -> String {
+        let (source, library) = ("\(directory.path)/clock.c", "\(directory.path)/clock.so")
+        let code = """
+            #define _GNU_SOURCE
+            #include <sys/syscall.h>
+            #include <time.h>
+            #include <unistd.h>
+            int clock_gettime(clockid_t clock, struct timespec *time) {
+                int result = syscall(SYS_clock_gettime, clock, time);
+                if (clock != CLOCK_REALTIME && clock != CLOCK_REALTIME_COARSE) return result;
+                long long all = time->tv_sec * 1000000000LL + time->tv_nsec + \(aheadMilliseconds) * 1000000LL;
+                *time = (struct timespec){ all / 1000000000, all % 1000000000 };
+                return result;
+            }
+            """
+        try Data(code.utf8).write(to: URL(fileURLWithPath: source))
+        let ended = try await RunningProcess(["-shared", "-fPIC", "-o", library, source], executable: "cc").finish()
+        try #require(ended.exitCode == 0, "\(ended.errors)")
+        return library
+    }
+
     /// What a node says when it is asked for its status, as JSON.
     func status() async throws -> String {
         try await shardkv("status", "--shardmap", mapPath, "--json").text
@@ -117,23 +167,35 @@ final class Cluster: @unchecked Sendable {
 
 /// Ports that were free a moment ago.
 func freePorts(_ count: Int) throws -> [Int] {
-    var sockets: [Int32] = []
-    defer { for socket in sockets { close(socket) } }
-    return try (0..<count).map { _ in
-        let socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        sockets.append(socket)
+    try (0..<count).map { _ in
+        let (socket, port) = try boundSocket()
+        close(socket)
+        return port
+    }
+}
+
+/// Ports are given in turn, and lie below those that the system gives to other programs' connections.
+private let portRange = 10_000..<20_000
+private let portTurn = Atomic(Int.random(in: 0..<10_000))
+
+/// A socket at a free port of 127.0.0.1.
+func boundSocket() throws -> (socket: Int32, port: Int) {
+    let socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+    for _ in portRange {
+        let port = portRange.lowerBound + portTurn.add(1, ordering: .relaxed).newValue % portRange.count
         var address = sockaddr_in()
         address.sin_family = sa_family_t(AF_INET)
         address.sin_addr.s_addr = inet_addr("127.0.0.1")
-        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-        let port = withUnsafeMutablePointer(to: &address) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { generic -> Int? in
-                guard bind(socket, generic, length) == 0, getsockname(socket, generic, &length) == 0 else { return nil }
-                return Int(UInt16(bigEndian: pointer.pointee.sin_port))
+        address.sin_port = in_port_t(port).bigEndian
+        let result = withUnsafePointer(to: &address) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                bind(socket, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
             }
         }
-        return try #require(port)
+        if result == 0 { return (socket, port) }
     }
+    defer { close(socket) }
+    throw RawConnection.Failure(number: errno)
 }
 
 /// Asks again and again until `condition` holds; fails after far more questions than any healthy run takes. They are

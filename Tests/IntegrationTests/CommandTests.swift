@@ -37,9 +37,9 @@ extension ProcessTests {
             let cluster = try Cluster(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
             try await cluster.waitReady()
             let nodes = "127.0.0.1:\(cluster.port("n3")),127.0.0.1:\(cluster.port("n1"))"
-            let set = try await shardkv("set", "k", "v", "--nodes", nodes, "--write-level", "quorum")
+            let set = try await shardkv("set", "k", "v", "--nodes", nodes)
             #expect(set.exitCode == 0, "\(set.errors)")
-            let get = try await shardkv("get", "k", "--nodes", nodes, "--read-level", "quorum")
+            let get = try await shardkv("get", "k", "--nodes", nodes)
             #expect(get.text == "v", "\(get.errors)")
             let status = try await shardkv("status", "--nodes", nodes)
             #expect(status.exitCode == 0 && status.text.contains("n2"), "\(status.errors)")
@@ -124,7 +124,7 @@ extension ProcessTests {
             for node in cluster.nodes {
                 let row = try #require(well[node])
                 #expect(row.contains("127.0.0.1:\(cluster.port(node))"), "\(row)")
-                #expect(row.contains(/live +[0-9a-f]{32} +never +\d+\.\d\dms +healthy/), "\(row)")
+                #expect(row.contains(/live +\d+ +never +\d+\.\d\dms +healthy/), "\(row)")
             }
             #expect(well["next"]?.contains("the cheaper of two random replicas, cost") == true, "\(well)")
 

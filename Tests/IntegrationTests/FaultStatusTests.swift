@@ -1,12 +1,5 @@
-import ArgumentParser
 import Foundation
-import KVCore
-import KVSharding
-import KVTransport
-import KVWire
 import Testing
-
-@testable import ShardKVCommand
 
 extension ProcessTests {
     /// Whatever is wrong, the first line of `shardkv status` names the cause, and what to do.
@@ -105,35 +98,11 @@ extension ProcessTests {
 
         @Test func aClockIsWrong() async throws {
             let cluster = try Cluster(nodes: 3, shards: [[1, 2, 3]], starts: false)
-            let library = try await clockLibrary(in: cluster.directory)
+            let library = try await cluster.clockLibrary(aheadMilliseconds: 3_600_000)
             for node in ["n1", "n2"] { try cluster.start(node) }
             try cluster.start("n3", by: ["/usr/bin/env", "LD_PRELOAD=\(library)"])
             try await cluster.waitReady()
             try await expect(cluster, "the clock of n3 differs", "NTP")
-        }
-
-        /// A library that sets the wall clock of a process an hour ahead.
-        private func clockLibrary(in directory: URL) async throws -> String {
-            let (source, library) = ("\(directory.path)/clock.c", "\(directory.path)/clock.so")
-            let code = """
-                #define _GNU_SOURCE
-                #include <sys/syscall.h>
-                #include <time.h>
-                #include <unistd.h>
-                int clock_gettime(clockid_t clock, struct timespec *time) {
-                    int result = syscall(SYS_clock_gettime, clock, time);
-                    if (clock == CLOCK_REALTIME) time->tv_sec += 3600;
-                    return result;
-                }
-                """
-            try Data(code.utf8).write(to: URL(fileURLWithPath: source))
-            let compiler = try RunningProcess(
-                ["cc", "-shared", "-fPIC", "-o", library, source],
-                executable: "/usr/bin/env"
-            )
-            let ended = try await compiler.finish()
-            try #require(ended.exitCode == 0, "\(ended.errors)")
-            return library
         }
 
         @Test func aShardMapIsRefused() async throws {
@@ -172,57 +141,26 @@ extension ProcessTests {
             try await expect(cluster, "the memory of n1 is", "% full", "--max-memory", "shardkv shardmap add NEW")
         }
 
+        /// The network changes a key on its way from the primary to the other replica.
         @Test func replicasDiffer() async throws {
-            let cluster = try await healthy(nodes: 2, shards: [[1, 2]])
-            try await cluster.set("k", "v")
-            try await give("n2", ofShard: 1, "stray", cluster)
+            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], hasLinks: true)
+            try await cluster.waitReady()
+            let other = try #require(try cluster.members(at: "n1").last)
+            cluster.links[other]?.state.withLock {
+                $0.alter = { $0.replacing(Array("stray-1".utf8), with: Array("stray-2".utf8)) }
+            }
+            try await cluster.set("stray-1", "v")
             try await expect(cluster, "shard 1: the replicas differ", "shardkv contents 1 --node NODE")
         }
 
-        /// Gives a record to one replica alone, as no working primary does.
-        private func give(_ node: String, ofShard shard: Int, _ key: String, _ cluster: Cluster) async throws {
-            let json = try await cluster.status()
-            let registry = try #require(json.firstMatch(of: /"registry": "([^"]+)"/)?.1)
-            let view = try #require(json.firstMatch(of: /"view": ([0-9]+)/).flatMap { UInt64($0.1) })
-            let servers = try await RecoverCommand.connect(
-                to: try ShardMap(path: cluster.mapPath),
-                path: cluster.mapPath,
-                registry: try RegistryOptions.parse(["--registry", String(registry)])
-            )
-            let record = Record(
-                key: Array(key.utf8),
-                value: [1],
-                version: Version(milliseconds: UInt64(Date().timeIntervalSince1970 * 1000), counter: 0, writer: 1),
-                ttlMilliseconds: 0,
-                expiresAt: 0,
-                kind: .live,
-                isCommitted: true
-            )
-            let request = StoreRequest(entries: [.init(shard: shard, view: view, record: record)])
-            let answer = try await servers.send(request, to: node, timeoutMilliseconds: 10_000)
-            #expect(answer.refused.isEmpty)
-            await servers.close()
-        }
-
         @Test func theRegistryIsAway() async throws {
-            let ports = try freePorts(2)
             let cluster = try Cluster(nodes: 2, shards: [[1, 2]], starts: false)
-            let (client, peer) = ("http://127.0.0.1:\(ports[0])", "http://127.0.0.1:\(ports[1])")
-            let etcd = try RunningProcess(
-                [
-                    "--data-dir", "\(cluster.directory.path)/etcd", "--listen-client-urls", client,
-                    "--advertise-client-urls", client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls",
-                    peer,
-                    "--initial-cluster", "default=\(peer)", "--log-level", "error",
-                ],
-                executable: try tool("etcd")
-            )
-            try await eventually("etcd listens") { (try? RawConnection(ports[0])) != nil }
+            let etcd = try await cluster.startEtcd()
             for node in cluster.nodes {
-                try cluster.start(node, options: ["--registry", "etcd://127.0.0.1:\(ports[0])"])
+                try cluster.start(node, options: ["--registry", "etcd://127.0.0.1:\(etcd.port)"])
             }
             try await cluster.waitReady()
-            etcd.signal(SIGKILL)
+            etcd.process.signal(SIGKILL)
             try await expect(cluster, "the registry fails, so no shard can change its nodes")
             #expect(try await cluster.set("k", "v").exitCode == 0)
         }

@@ -12,7 +12,7 @@ extension ProcessTests {
             let port = cluster.port("n1")
             #expect(try await cluster.set("k", "v").exitCode == 0)
 
-            let preface = Array("ShardKV".utf8) + [1]
+            let preface = RawConnection.preface
             func header(_ length: UInt32, type: UInt8, code: UInt16 = 0) -> [UInt8] {
                 withUnsafeBytes(of: length.littleEndian, Array.init) + [type, 0]
                     + withUnsafeBytes(of: code.littleEndian, Array.init) + [1, 0, 0, 0, 0, 0, 0, 0]
@@ -21,7 +21,7 @@ extension ProcessTests {
             var attacks: [[UInt8]] = [
                 Array("GET / HTTP/1.1\r\nHost: x\r\n\r\n".utf8),
                 [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03],
-                Array("ShardKV".utf8) + [99],
+                Array("ShardKV".utf8) + [99], Array("ShardKV".utf8) + [1],
                 preface + header(.max, type: 2), preface + header(.max - 15, type: 200),
                 preface + header(100, type: 2) + [1, 2, 3],
                 preface + header(4, type: 2) + [0xff, 0xff, 0xff, 0xff], preface + header(0, type: 3),
@@ -57,7 +57,7 @@ extension ProcessTests {
             // 20,000 Gets of 4 MiB each would be 80 GB of responses.
             let request: [UInt8] = [3, 0, 0, 0, 2, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0x0a, 1, UInt8(ascii: "k")]
             let connection = try RawConnection(cluster.port("n1"))
-            connection.send(Array("ShardKV".utf8) + [1])
+            connection.send(RawConnection.preface)
             connection.send(Array(repeating: request, count: 20_000).flatMap { $0 }, waits: false)
             for _ in 0..<5 { #expect(try await cluster.get("k", "--timeout", "30s").output.count == 4 << 20) }
             #expect(residentBytes(cluster.server("n1").identifier) - before < 128 << 20)
@@ -81,7 +81,7 @@ extension ProcessTests {
             cluster.server(primary).signal(SIGSTOP)
             for _ in 0..<50 {
                 let connection = try RawConnection(cluster.port(other))
-                connection.send(Array("ShardKV".utf8) + [1] + request + request + request + request)
+                connection.send(RawConnection.preface + request + request + request + request)
                 try await Task.sleep(for: .milliseconds(5))
                 connection.close()
             }
@@ -102,7 +102,7 @@ extension ProcessTests {
             for index in 0..<count {
                 let connection = try RawConnection(cluster.port("n1"))
                 // Some say nothing, some are half-way through the preface, some are established.
-                connection.send(Array((Array("ShardKV".utf8) + [1]).prefix([0, 3, 8][index % 3])))
+                connection.send(Array(RawConnection.preface.prefix([0, 3, 8][index % 3])))
                 connections.append(connection)
             }
             // A client in this process: starting another one would hand it all these sockets.
@@ -121,7 +121,7 @@ extension ProcessTests {
             try cluster.start("n1", options: ["--tokens", tokens])
             try await eventually("n1 listens") { cluster.logs.contains("listening") }
             let stranger = try RawConnection(cluster.port("n1"))
-            stranger.send(Array("ShardKV".utf8) + [1])
+            stranger.send(RawConnection.preface)
             let ping: [UInt8] = [0, 0, 0, 0, 5] + Array(repeating: 0, count: 11)
             try await eventually("the server ends it") { stranger.send(ping, waits: false) < ping.count }
         }

@@ -1,9 +1,14 @@
 import Foundation
+import KVWire
 
-/// A bare socket, for what no client of ours would send.
-final class RawConnection {
+/// A bare socket, for what no client of ours would send. One thread may send while another receives.
+final class RawConnection: @unchecked Sendable {
+    static let preface = Array("ShardKV".utf8) + [2]
+
     struct Failure: Error { var number: Int32 }
     private var descriptor: Int32
+
+    init(accepted descriptor: Int32) { self.descriptor = descriptor }
 
     init(_ port: Int, at address: String = "127.0.0.1") throws {
         descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
@@ -28,7 +33,15 @@ final class RawConnection {
 
     deinit { close() }
 
+    func sendAtOnce() {
+        var isOn: Int32 = 1
+        setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &isOn, socklen_t(MemoryLayout<Int32>.size))
+    }
+
     func endSending() { shutdown(descriptor, Int32(SHUT_WR)) }
+
+    /// Ends both directions, also under a thread that waits for them.
+    func end() { shutdown(descriptor, Int32(SHUT_RDWR)) }
 
     func close() {
         if descriptor >= 0 { Glibc.close(descriptor) }
@@ -60,5 +73,69 @@ final class RawConnection {
         var all: [UInt8] = []
         while case let bytes = receive(), !bytes.isEmpty { all += bytes }
         return all
+    }
+}
+
+/// Requests to one node as they are given: no routing, no call ids, no second attempt.
+extension RawConnection {
+    static func toServer(at port: Int) throws -> RawConnection {
+        let connection = try RawConnection(port)
+        connection.sendAtOnce()
+        connection.send(preface)
+        return connection
+    }
+
+    /// The frames of requests, numbered from 0.
+    static func frames<Request: RequestMessage>(_ requests: [Request], timeoutMilliseconds: UInt32 = 0) -> [UInt8] {
+        requests.enumerated().flatMap { number, request in
+            let payload = request.encoded()
+            let header = FrameHeader(
+                type: .request,
+                code: Request.method.rawValue,
+                requestID: UInt32(number),
+                auxiliary: timeoutMilliseconds,
+                payloadLength: payload.count
+            )
+            var bytes = [UInt8](repeating: 0, count: FrameHeader.byteCount)
+            header.write(to: &bytes)
+            return bytes + payload
+        }
+    }
+
+    /// The answers to `frames`, in the order of the requests. Throws if one is an error.
+    func responses<Response: Message>(_ count: Int, as _: Response.Type) throws -> [Response] {
+        var responses: [UInt32: Response] = [:]
+        while responses.count < count {
+            let header = FrameHeader(reading: try receive(exactly: FrameHeader.byteCount))
+            let payload = try receive(exactly: Int(header.payloadLength))
+            guard header.code == 0 else {
+                throw Refusal(status: header.code, text: String(decoding: payload, as: UTF8.self))
+            }
+            if header.type == FrameType.response.rawValue {
+                responses[header.requestID] = try Response(decoding: payload)
+            }
+        }
+        return responses.sorted { $0.key < $1.key }.map(\.value)
+    }
+
+    @discardableResult
+    func call<Request: RequestMessage>(_ requests: [Request]) throws -> [Request.Response] {
+        send(Self.frames(requests))
+        return try responses(requests.count, as: Request.Response.self)
+    }
+
+    struct Refusal: Error {
+        var status: UInt16
+        var text: String
+    }
+
+    private func receive(exactly count: Int) throws -> [UInt8] {
+        var bytes: [UInt8] = []
+        while bytes.count < count {
+            let part = receive(count - bytes.count)
+            if part.isEmpty { throw Failure(number: errno) }
+            bytes += part
+        }
+        return bytes
     }
 }

@@ -19,7 +19,8 @@ extension ProcessTests {
 
         /// At once: nothing is built, installed or written before.
         @Test(arguments: [
-            "run-cluster", "test", "test-python", "chaos", "simulate", "generate-proto", "package", "rolling-restart",
+            "run-cluster", "test", "test-slow", "test-python", "chaos", "simulate", "generate-proto", "package",
+            "rolling-restart",
         ])
         func scriptsHaveHelp(name: String) async throws {
             let script = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
