@@ -54,14 +54,14 @@ import Testing
         func number(_ offset: Int, _ count: Int) -> UInt64 {
             bytes[offset..<(offset + count)].reversed().reduce(0) { $0 << 8 | UInt64($1) }
         }
-        #expect(String(decoding: bytes[..<8], as: UTF8.self) == "ShardKV\n" && number(8, 4) == 2)
+        #expect(String(decoding: bytes[..<8], as: UTF8.self) == "ShardKV\n" && number(8, 4) == 3)
         #expect(number(32, 4) == 2 && number(36, 4) == 2 && String(decoding: bytes[40..<44], as: UTF8.self) == "c1n1")
         let frame = 4096
-        #expect(number(frame + 4, 4) == 22 && number(frame + 8, 8) == 4096 && number(frame + 16, 8) == 4096)
-        #expect(number(frame + 24, 4) == UInt64(linux_crc32c(0, Array(bytes[(frame + 32)...]), 22)))
-        let first: [UInt8] = [20, 5, 0xa2, 0x22, 1, 77] + Array("colorgreen".utf8)
-        let second: [UInt8] = [5, 0, 1, 0, 77] + Array("a".utf8)
-        let padding: [UInt8] = [0, 0]
+        #expect(number(frame + 4, 4) == 20 && number(frame + 8, 8) == 4096 && number(frame + 16, 8) == 4096)
+        #expect(number(frame + 24, 4) == UInt64(linux_crc32c(0, Array(bytes[(frame + 32)...]), 20)))
+        let first: [UInt8] = [20, 5, 0xa2, 0x22, 77] + Array("colorgreen".utf8)
+        let second: [UInt8] = [5, 0, 1, 77] + Array("a".utf8)
+        let padding: [UInt8] = [0, 0, 0, 0]
         #expect(Array(bytes[(frame + 32)...]) == first + second + padding)
     }
 
@@ -72,8 +72,7 @@ import Testing
         func number() -> UInt64 { UInt64.max >> Int.random(in: 0...64, using: &random) }
         var rows: [String: Row] = [:]
         for index in 0..<2000 {
-            var row = Row("\(index)", String(repeating: "v", count: index % 150), at: number(), deadline: number())
-            row.version.writer = number()
+            let row = Row("\(index)", String(repeating: "v", count: index % 150), at: number(), deadline: number())
             rows[row.key] = row
             appender.append(row)
             if index % 10 == 9 { #expect(log.flush(now: 0)) }
@@ -88,8 +87,9 @@ import Testing
                 return RecordHeader(taking: &rest, after: RecordHeader()) != nil
             }
         }
-        let whole: [UInt8] = [4, 1, 0x80, 1, 0, 0, 65, 66]
+        let whole: [UInt8] = [4, 1, 0x80, 1, 0, 65, 66]
         #expect(isRead(whole))
+        #expect(!isRead([7] + whole.dropFirst()), "there is no kind 3")
         for count in whole.indices { #expect(!isRead(Array(whole[..<count]))) }
         let greatest = [UInt8](repeating: 0xff, count: 9) + [1]
         for start in [greatest, [0] + greatest, [0xff] + greatest] { #expect(!isRead(start + whole)) }
@@ -105,15 +105,14 @@ import Testing
                 String(repeating: "v", count: size),
                 at: UInt64(size)
             )
-            row.version.writer = .max
             row.deadline = .max
             rows[row.key] = row
             appender.append(row)
             #expect(log.flush(now: 0))
         }
-        let expired = Row("", "", at: 5)
-        rows[""] = expired
-        appender.append(expired)
+        let empty = Row("", "", at: 5)
+        rows[""] = empty
+        appender.append(empty)
         try log.close()
         #expect(try Loaded(disk).rows == rows)
     }
@@ -141,7 +140,7 @@ import Testing
         let file = try #require(try disk.names().first { $0.hasPrefix("log") })
         let first = try damaged(file) { $0[SegmentHeader.size + 60] ^= 1 }
         #expect(first.rows.count == 36)
-        #expect(first.faults == [.damaged(file: file, bytes: 4096..<(4096 + 32 + 72))])
+        #expect(first.faults == [.damaged(file: file, bytes: 4096..<(4096 + 32 + 64))])
         let last = try #require(disk.contents(of: file)?.lastIndex { $0 != 0 })
         let torn = try damaged(file) { $0[last] ^= 1 }
         #expect(torn.rows.count == 36 && torn.faults.isEmpty)
@@ -179,7 +178,7 @@ import Testing
         let appender = log.makeAppender()
         copy.withUnsafeBytes { value in
             "copy".utf8.withContiguousStorageIfAvailable {
-                let version = Version(time: 500, writer: 1)
+                let version = Version(rawValue: 500)
                 let key = UnsafeRawBufferPointer($0)
                 appender.append(LogRecord(key: key, value: value, version: version, deadline: 0, kind: .live))
             }

@@ -34,16 +34,18 @@ import Testing
         }
     }
 
-    /// The tests are tested: a log that breaks a rule is caught.
-    @Test(arguments: LogAblation.allCases) func brokenRuleIsFound(rule: LogAblation) {
-        let seed = (0..<1000 as Range<UInt64>).first { seed in
-            let scenario = LogHistory.Scenario(seed: seed, ablations: [rule], hasFailures: true, hasDamage: true)
-            return !violations(scenario).isEmpty
+    #if ABLATIONS
+        /// The tests are tested: a log that breaks a rule is caught.
+        @Test(arguments: LogAblation.allCases) func brokenRuleIsFound(rule: LogAblation) {
+            let seed = (0..<1000 as Range<UInt64>).first { seed in
+                let scenario = LogHistory.Scenario(seed: seed, ablations: [rule], hasFailures: true, hasDamage: true)
+                return !violations(scenario).isEmpty
+            }
+            #expect(seed != nil)
         }
-        #expect(seed != nil)
-    }
+    #endif
 
-    /// And so is a program that uses the log as it must not.
+    /// A program that uses the log as it must not is caught.
     @Test(arguments: LogHistory.Mistake.allCases) func mistakeIsFound(mistake: LogHistory.Mistake) {
         let seed = (0..<3000 as Range<UInt64>).first { seed in
             !violations(LogHistory.Scenario(seed: seed, mistake: mistake)).isEmpty

@@ -16,7 +16,7 @@ struct LogHistory {
 
     struct Scenario {
         var seed: UInt64
-        var ablations: Set<LogAblation> = []
+        var ablations: LogAblations = []
         var mistake: Mistake?
         /// How the disk behaves while it has power.
         var hasFailures = false
@@ -123,15 +123,15 @@ struct LogHistory {
     private mutating func set() {
         let deadline = random.chance(0.4) ? now + UInt64(random.number(1...60)) : 0
         let value = String(repeating: "v", count: random.chance(0.1) ? random.number(0...3000) : 24)
-        write(Row("k\(random.number(1...12))", value, at: stamp(), deadline: deadline))
+        write(Row("k\(random.number(1...12))", value, at: nextVersion(), deadline: deadline))
     }
 
     private mutating func delete() {
-        write(Row(deleted: "k\(random.number(1...12))", at: stamp()))
+        write(Row(deleted: "k\(random.number(1...12))", at: nextVersion()))
         if tombstonesOnFullDisk != nil { tombstonesOnFullDisk! += 1 }
     }
 
-    private mutating func stamp() -> UInt64 {
+    private mutating func nextVersion() -> UInt64 {
         counter += 1
         return now << 16 | counter & 0xffff
     }
@@ -170,15 +170,15 @@ struct LogHistory {
         waiting.removeAll { $0.appender.durability(of: $0.ordinal) != .pending }
     }
 
-    /// The table's own sweep: what is long expired or deleted goes, and a note says up to which stamp.
+    /// The table's own sweep: old tombstones go, and a note says up to which version.
     private mutating func forget() {
         let checkpoint = scenario.mistake == .forgetsDuringCheckpoints ? nil : sweep?.startedAt
         let old = table.values.filter {
-            $0.neededUntil < now - Self.retention && $0.version.milliseconds < checkpoint ?? .max
+            $0.kind == .deleted && $0.milliseconds < now - Self.retention && $0.milliseconds < checkpoint ?? .max
         }
-        guard let last = old.map(\.version.time).max() else { return }
-        let floor = [(log.note("floor") ?? []).word, last].max()!
-        if scenario.mistake != .setsNoNotes { log.setNote("floor", to: [floor].littleEndianBytes) }
+        guard let last = old.map(\.version.rawValue).max() else { return }
+        let horizon = [(log.note("horizon") ?? []).word, last].max()!
+        if scenario.mistake != .setsNoNotes { log.setNote("horizon", to: [horizon].littleEndianBytes) }
         for row in old {
             table[row.key] = nil
             forgotten[row.key, default: []].append(row.version)
@@ -308,20 +308,21 @@ struct LogHistory {
             if !alarms.isEmpty { violations.append("false alarm: \(alarms)") }
             if end != .mayBeClosed, report.wasClosed != (end == .closed) { violations.append("ended by \(end)") }
         }
-        let floor = (recovery.notes["floor"] ?? []).word
-        if hasFiles { compare(found, durable, "durable", floor) }
-        if report.faults.isEmpty { compare(found, flushed, "flushed", floor) }
-        if report.hasEverything, end == .closed { compare(found, table, "closed", floor) }
+        let horizon = (recovery.notes["horizon"] ?? []).word
+        if hasFiles { compare(found, durable, "durable", horizon) }
+        if report.faults.isEmpty { compare(found, flushed, "flushed", horizon) }
+        if report.hasEverything, end == .closed { compare(found, table, "closed", horizon) }
     }
 
-    private mutating func compare(_ found: [String: Row], _ promised: [String: Row], _ what: String, _ floor: UInt64) {
+    private mutating func compare(_ found: [String: Row], _ promised: [String: Row], _ what: String, _ horizon: UInt64)
+    {
         for promise in promised.values {
             let row = found[promise.key]
             if let row, row.version >= promise.version { continue }
             // If the table has forgotten it, or something newer, then the note tells of that, and nothing older comes
             // back.
             let isForgotten = forgotten[promise.key, default: []].contains {
-                $0 >= promise.version && $0.time <= floor
+                $0 >= promise.version && $0.rawValue <= horizon
             }
             // A loader that keeps no tombstones is wrong only where an older value takes their place.
             let isExcused = scenario.mistake == .forgetsWhileLoading && !promise.isVisible(at: now)

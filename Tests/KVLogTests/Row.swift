@@ -13,7 +13,7 @@ struct Row: Hashable {
     init(_ key: String, _ value: String, at time: UInt64, deadline: UInt64 = 0) {
         self.key = key
         self.value = value
-        version = Version(time: time, writer: 1)
+        version = Version(rawValue: time)
         self.deadline = deadline
     }
 
@@ -26,17 +26,16 @@ struct Row: Hashable {
         self.init(
             String(decoding: record.key, as: UTF8.self),
             String(decoding: record.value, as: UTF8.self),
-            at: record.version.time,
+            at: record.version.rawValue,
             deadline: record.deadline
         )
-        version = record.version
         kind = record.kind
     }
 
     func isVisible(at now: UInt64) -> Bool { kind == .live && !TimeToLive.isExpired(deadline: deadline, now: now) }
 
-    /// When the tables may forget it.
-    var neededUntil: UInt64 { kind != .live ? version.milliseconds : deadline == 0 ? .max : deadline }
+    /// When it was written, if its version has that time above its lowest 16 bits.
+    var milliseconds: UInt64 { version.rawValue >> 16 }
 }
 
 extension LogAppender {

@@ -17,9 +17,9 @@ import Testing
             let record = Record(
                 key: Array("key \(random.next() % 10_000)".utf8),
                 value: Array(repeating: .random(in: 0...255, using: &random), count: Int(random.next() % 600)),
-                version: Version(time: random.next() >> 8, writer: 1),
+                version: Version(rawValue: random.next() >> 8),
                 expiresAt: [0, 50, 200].randomElement(using: &random)!,
-                kind: [.live, .live, .deleted, .expired].randomElement(using: &random)!
+                kind: [.live, .live, .deleted].randomElement(using: &random)!
             )
             record.key.withUnsafeBytes { key in
                 merged[Int(RoutingHash.fnv1(key)) % 3].merge(record, now: 100)
@@ -46,7 +46,7 @@ import Testing
         store.expect(11_000)
         let planned = shape()
         for number in 0..<11_000 {
-            let version = Version(time: 1, writer: 1)
+            let version = Version(rawValue: 1)
             store.merge(
                 Record(key: Array("\(number)".utf8), value: [], version: version, expiresAt: 0, kind: .live),
                 now: 1
@@ -63,7 +63,7 @@ import Testing
             var loader = BulkLoader(stores: [store], pool: pool, now: 0)
             for number in 0..<20_000 {
                 withUnsafeBytes(of: number) {
-                    loader.add(key: $0, value: $0, version: Version(time: 1, writer: 1), expiresAt: 0, kind: .live)
+                    loader.add(key: $0, value: $0, version: Version(rawValue: 1), expiresAt: 0, kind: .live)
                 }
             }
             loader.finish()
@@ -80,7 +80,7 @@ import Testing
             [UInt8](repeating: 1, count: 1000).withUnsafeBytes { bytes in
                 var limit = rlimit(rlim_cur: 1, rlim_max: 1)
                 setrlimit(Int32(RLIMIT_AS.rawValue), &limit)
-                loader.add(key: bytes, value: bytes, version: Version(time: 1, writer: 1), expiresAt: 0, kind: .live)
+                loader.add(key: bytes, value: bytes, version: Version(rawValue: 1), expiresAt: 0, kind: .live)
             }
             _exit(loader.isComplete ? 1 : 0)
         }

@@ -21,7 +21,7 @@ struct CompactionTests {
         }
         let full = pool.allocatedBytes
         for key in Array(model.keys) where Int.random(in: 0..<3, using: &generator) > 0 {
-            store.merge(Record(key: key, value: [], version: Version(time: 2, writer: 1), kind: .deleted), now: 1)
+            store.merge(Record(key: key, value: [], version: Version(rawValue: 2), kind: .deleted), now: 1)
             model[key] = nil
         }
         store.sweepAll(now: 2, retention: 0)
@@ -60,13 +60,13 @@ struct CompactionTests {
             }
             store.merge(record, now: 1)
             model[record.key] = record.kind == .live ? record : nil
-            if step % 50 == 0 { moved += store.sweep(now: 2, tombstoneRetentionMilliseconds: 0, budget: 5_000).moved }
+            if step % 50 == 0 { moved += store.sweepSlice(now: 2, retention: 0, budget: 5_000).moved }
             if step % 1_000 == 0 { pool.planCompaction() }
             let other = Self.key(Int.random(in: 0..<4_000, using: &generator))
             #expect(store.find(other).flatMap { $0.kind == .live ? $0 : nil } == model[other])
         }
         #expect(moved > 0)
-        #expect(store.contents(withTombstones: false) == model)
+        #expect(store.contents().filter { $0.value.kind == .live } == model)
         while !store.release(budget: 1_000) {}
         #expect(pool.allocatedBytes <= SizeClass.count * SlabSource.smallSlabBytes)
     }
@@ -77,7 +77,7 @@ struct CompactionTests {
         let store = ShardStore(pool: pool, stripeCount: 1)
         for number in 0..<3_000 { store.merge(Self.record(number, 9_000, time: 1), now: 1) }
         for number in 0..<3_000 where number % 3 != 0 {
-            let version = Version(time: 2, writer: 1)
+            let version = Version(rawValue: 2)
             store.merge(Record(key: Self.key(number), value: [], version: version, kind: .deleted), now: 1)
         }
         store.sweepAll(now: 2, retention: 0)
@@ -85,7 +85,7 @@ struct CompactionTests {
         var slices = 0
         var moved = 0
         while true {
-            let slice = store.sweep(now: 2, tombstoneRetentionMilliseconds: 0, budget: 1)
+            let slice = store.sweepSlice(now: 2, retention: 0, budget: 1)
             #expect(slice.moved <= 30)
             moved += slice.moved
             slices += 1
@@ -114,6 +114,6 @@ struct CompactionTests {
     /// The value's bytes depend on the key, so that a record that took another's place is noticed.
     private static func record(_ number: Int, _ valueCount: Int, time: UInt64) -> Record {
         let value = [UInt8](repeating: UInt8(truncatingIfNeeded: number), count: valueCount)
-        return Record(key: key(number), value: value, version: Version(time: time, writer: 1))
+        return Record(key: key(number), value: value, version: Version(rawValue: time))
     }
 }

@@ -21,7 +21,7 @@ struct ConcurrencyTests {
                             if let found = store.find(key) { expectWhole(found) }
                             continue
                         }
-                        let version = Version(milliseconds: UInt64(step), writer: UInt64(writer))
+                        let version = Version(view: UInt64(step), count: UInt32(writer))
                         store.merge(makeRecord(key, version), now: 1)
                         written[key] = version
                     }
@@ -44,7 +44,7 @@ struct ConcurrencyTests {
 }
 
 private func makeRecord(_ key: [UInt8], _ version: Version) -> Record {
-    let count = Int(version.milliseconds % 200)
+    let count = Int(version.view % 200)
     return Record(key: key, value: [UInt8](repeating: UInt8(count), count: count), version: version)
 }
 

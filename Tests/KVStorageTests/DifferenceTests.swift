@@ -23,14 +23,14 @@ struct DifferenceTests {
         let stores = (0..<3).map { ShardStore(pool: MemoryPool(hashSeed: seed + $0), stripeCount: 2, bucketCount: 256) }
         let (source, mine, rest) = (stores[0], stores[1], stores[2])
         for _ in 0..<1000 { source.merge(.random(keyCount: 800, now: now, &generator), now: 0) }
-        let records = source.contents(now: 0)
+        let records = source.contents()
         for record in records.values { [mine, rest].randomElement(using: &generator)!.merge(record, now: 0) }
         #expect(mine.differences(with: rest, from: source.allDigests).isEmpty)
 
         let changed = records.values.filter { $0.kind == .live }.sorted { $0.key.lexicographicallyPrecedes($1.key) }
             .prefix(3)
         for var record in changed {
-            record.version.time += 1
+            record.version.rawValue += 1
             source.merge(record, now: 0)
         }
         let buckets = mine.differences(with: rest, from: source.allDigests)
@@ -39,7 +39,7 @@ struct DifferenceTests {
         var all = 0
         _ = source.scan(from: .start, maxBytes: .max, budget: .max) { record in
             all += 1
-            let isIn = source.isLive(record, in: buckets)
+            let isIn = source.isInBuckets(record.key, buckets)
             if changed.contains(where: { $0.key == Array(record.key) }) { #expect(isIn) }
             if isIn { found += 1 }
             return true
@@ -51,7 +51,7 @@ struct DifferenceTests {
         let store = ShardStore(pool: MemoryPool(hashMask: 0xFF), stripeCount: 1)
         var generator = SeededGenerator(seed: 1)
         for _ in 0..<2000 { store.merge(.random(keyCount: 300, now: 1000, &generator), now: 0) }
-        for (key, record) in store.contents(now: 0) { #expect(remove(key, from: store) == record.version) }
+        for (key, record) in store.contents() { #expect(remove(key, from: store) == record.version) }
         #expect(remove([1], from: store) == nil)
         #expect(store.statistics == ShardStatistics() && store.allDigests.allSatisfy { $0 == 0 })
     }

@@ -10,11 +10,11 @@ struct DigestTests {
     @Test(arguments: 0..<12)
     func wordsFollowFromTheLiveRecordsAlone(seed: UInt64) {
         var generator = SeededGenerator(seed: seed)
-        let layout = BucketLayout(bucketCount: 16 << Int(seed % 8))
+        let bucketCount = 16 << Int(seed % 8)
         let store = ShardStore(
             pool: MemoryPool(hashSeed: seed),
             stripeCount: 4,
-            bucketCount: layout.wordCount / 2
+            bucketCount: bucketCount
         )
         var now: UInt64 = 1_000_000
         for _ in 0..<6_000 {
@@ -26,13 +26,13 @@ struct DigestTests {
         let twin = ShardStore(
             pool: MemoryPool(hashSeed: seed + 100),
             stripeCount: 1,
-            bucketCount: layout.wordCount / 2
+            bucketCount: bucketCount
         )
-        for record in store.contents(now: 0).values where record.kind == .live { twin.merge(record, now: 0) }
+        for record in store.contents().values where record.kind == .live { twin.merge(record, now: 0) }
         #expect(store.digests.read() == twin.digests.read())
-        #expect(store.root(cutoff: now, budget: 1) == twin.root(cutoff: now))
+        #expect(store.root(budget: 1) == twin.root())
 
-        for record in store.contents(now: 0).values where record.kind == .live {
+        for record in store.contents().values where record.kind == .live {
             var deleted = record
             deleted.kind = .deleted
             store.merge(deleted, now: now)
@@ -45,10 +45,11 @@ struct DigestTests {
         let pool = MemoryPool(hashSeed: 1)
         let store = ShardStore(pool: pool, stripeCount: 2)
         for number in 0..<20_000 {
-            let version = Version(milliseconds: 1, writer: UInt64(number))
+            let version = Version(view: 1, count: UInt32(number))
             let expiresAt: UInt64 = number % 5 == 0 ? 0 : 10_000
             store.merge(Record(key: bytes("\(number)"), value: [1], version: version, expiresAt: expiresAt), now: 1)
         }
+        store.sweepAll(now: 70_000)
         store.sweepAll(now: 80_000, retention: 0)
         let before = store.digests.read()
         var moved = 0
@@ -60,25 +61,19 @@ struct DigestTests {
         #expect(store.digests.read() == before)
     }
 
+    /// Each replica computes a value's deadline by its own clock.
     @Test
-    func theRootTellsEqualWordsInDifferentPlacesApart() {
-        let roots = (1...32).map { window in
+    func wordsDependOnKeysAndVersionsButNotOnDeadlines() {
+        func root(key: UInt8 = 1, version: UInt64 = 1, expiresAt: UInt64 = 0) -> UInt64 {
             let store = ShardStore(pool: MemoryPool(hashSeed: 1), stripeCount: 1)
-            let expiresAt = UInt64(window + 4) << 13
-            store.merge(Record(key: [1], value: [], version: Version(time: 1, writer: 1), expiresAt: expiresAt), now: 1)
-            return store.root(cutoff: 1)
+            store.merge(
+                Record(key: [key], value: [], version: Version(rawValue: version), expiresAt: expiresAt),
+                now: 9
+            )
+            return store.root()
         }
-        #expect(Set(roots + [0]).count == 33)
-    }
-
-    /// Replicas sweep at different moments.
-    @Test(arguments: [1, 50, 1 << 20])
-    func theRootLeavesOutWhatExpiresAboutNow(budget: Int) {
-        let store = ShardStore(pool: MemoryPool(hashSeed: 1), stripeCount: 1)
-        let version = Version(time: 1, writer: 1)
-        store.merge(Record(key: [1], value: [], version: version, expiresAt: 1_000_000), now: 1)
-        #expect(store.root(cutoff: 900_000, budget: budget) != 0)
-        for now: UInt64 in [990_000, 1_000_000, 1_030_000] { #expect(store.root(cutoff: now, budget: budget) == 0) }
+        #expect(root(expiresAt: 5) == root() && root(expiresAt: 1 << 40) == root())
+        #expect(Set([0, root(), root(key: 2), root(version: 2), root(version: 1 << 32 | 1)]).count == 5)
     }
 
     /// One write that gives several keys its version must not vanish from a bucket that they share.
@@ -86,9 +81,9 @@ struct DigestTests {
     func keysOfOneVersionDoNotCancelOut() {
         let store = ShardStore(pool: MemoryPool(hashSeed: 1), stripeCount: 1, bucketCount: 16)
         for number in 0..<2_000 {
-            store.merge(Record(key: bytes("\(number)"), value: [], version: Version(time: 1, writer: 1)), now: 1)
+            store.merge(Record(key: bytes("\(number)"), value: [], version: Version(rawValue: 1)), now: 1)
         }
-        #expect(store.digests.read().prefix(16).allSatisfy { $0 != 0 })
+        #expect(store.digests.read().allSatisfy { $0 != 0 })
     }
 
     /// Of keys with one routing hash there are plenty, and who wants to hide a difference finds them.
@@ -105,37 +100,36 @@ struct DigestTests {
         }
         try #require(pair.count == 2)
         let store = ShardStore(pool: MemoryPool(hashSeed: 1), stripeCount: 1, bucketCount: 16)
-        for key in pair { store.merge(Record(key: key, value: [], version: Version(time: 1, writer: 1)), now: 1) }
+        for key in pair { store.merge(Record(key: key, value: [], version: Version(rawValue: 1)), now: 1) }
         #expect(store.digests.read().contains { $0 != 0 })
     }
 
     @Test(arguments: [1, 2, 3, 8, 100, 4_096, 65_536, 1 << 20])
     func bucketsOfAllShardsTogetherAreAboutAsManyAtAnyNumberOfShards(shardCount: Int) {
         let count = BucketLayout.bucketCount(shardCount: shardCount)
-        #expect(BucketLayout(bucketCount: count).wordCount == 2 * count)
+        #expect(BucketLayout(bucketCount: count).bucketCount == count)
         #expect(count == 16 || (65_536..<131_072).contains(count * shardCount))
     }
 
     /// The hashes of one shard share their remainder, with 8 shards their lowest three bits.
-    @Test(arguments: [0, 10_000_000])
-    func theKeysOfOneShardSpreadEvenly(deadline: UInt64) {
+    @Test
+    func theKeysOfOneShardSpreadEvenly() {
         let layout = BucketLayout(bucketCount: 1_024)
         var counts: [Int: Int] = [:]
         for number in 0..<256_000 {
-            let hash = bytes("key-\(number)").withUnsafeBytes { RoutingHash.fnv1($0) }
-            if hash % 8 == 3 { counts[layout.bucket(hash, deadline: deadline), default: 0] += 1 }
+            let hash = bytes("key-\(number)").withUnsafeBytes { RoutingHash.fingerprint($0) }
+            if hash % 8 == 3 { counts[layout.bucket(hash), default: 0] += 1 }
         }
-        let expected = 32_000 / (deadline == 0 ? 1_024 : 16)
-        #expect(counts.count == (deadline == 0 ? 1_024 : 16))
-        #expect(counts.keys.allSatisfy { ($0 < 1_024) == (deadline == 0) })
+        let expected = 32_000 / 1_024
+        #expect(counts.count == 1_024)
         for count in counts.values { #expect((expected / 3...expected * 3).contains(count)) }
     }
 }
 
 extension ShardStore {
     /// - Parameter budget: of one step.
-    fileprivate func root(cutoff: UInt64, budget: Int = 1 << 20) -> UInt64 {
-        var root = RootDigest(cutoff: cutoff)
+    fileprivate func root(budget: Int = 1 << 20) -> UInt64 {
+        var root = RootDigest()
         var left = budget
         while !root.add(self, budget: &left) { left = budget }
         return root.value
@@ -151,7 +145,7 @@ extension Record {
         return Record(
             key: bytes("\(Int.random(in: 0..<keyCount, using: &generator))"),
             value: kind == .live ? [UInt8](repeating: 1, count: Int.random(in: 0..<60, using: &generator)) : [],
-            version: Version(milliseconds: now, writer: generator.next()),
+            version: Version(view: now, count: UInt32(truncatingIfNeeded: generator.next())),
             expiresAt: hasDeadline ? now + ttl : 0,
             kind: kind
         )

@@ -50,18 +50,8 @@ extension ShardStore {
         self.init(pool: pool, stripeCount: stripeCount, bucketCount: 64)
     }
 
-    func commit(_ key: [UInt8], _ version: Version) {
-        key.withUnsafeBytes { key in
-            let hash = pool.hash(key)
-            let stripe = stripe(hash)
-            stripe.lock()
-            stripe.commit(key: key, hash: hash, version: version)
-            stripe.unlock()
-        }
-    }
-
     @discardableResult
-    func merge(_ record: Record, isPending: Bool = false, now: UInt64) -> MergeOutcome {
+    func merge(_ record: Record, now: UInt64) -> MergeOutcome {
         record.key.withUnsafeBytes { key in
             record.value.withUnsafeBytes { value in
                 let hash = pool.hash(key)
@@ -77,7 +67,6 @@ extension ShardStore {
                     version: record.version,
                     expiresAt: record.expiresAt,
                     kind: record.kind,
-                    isPending: isPending,
                     now: now
                 )
             }
@@ -96,23 +85,47 @@ extension ShardStore {
     }
 
     /// Every record, tombstones included, by key. Later visits of a key replace earlier ones.
-    func contents(maxBytes: Int = .max, withTombstones: Bool = true, now: UInt64 = 0) -> [[UInt8]: Record] {
+    func contents(maxBytes: Int = .max) -> [[UInt8]: Record] {
         var all: [[UInt8]: Record] = [:]
         var cursor: ScanCursor? = .start
         while let from = cursor {
-            cursor = scan(from: from, maxBytes: maxBytes, withTombstones: withTombstones, now: now) {
+            cursor = scan(from: from, maxBytes: maxBytes, budget: .max) {
                 all[Array($0.key)] = Record($0)
+                return true
             }
         }
         return all
     }
 
+    /// One slice of a sweep. Afterwards it replaces the reported values by tombstones, as a primary does.
+    func sweepSlice(
+        now: UInt64,
+        retention: UInt64 = 60_000,
+        removable: Version = Version(rawValue: .max),
+        patience: UInt64 = 0,
+        budget: Int
+    ) -> SweepResult {
+        var keys: Set<[UInt8]> = []
+        let result = sweep(
+            now: now,
+            tombstoneRetentionMilliseconds: retention,
+            removable: removable,
+            patienceMilliseconds: patience,
+            budget: budget
+        ) { keys.insert(Array($0)).inserted }
+        for key in keys {
+            merge(Record(key: key, value: [], version: find(key)!.version, kind: .deleted), now: now)
+        }
+        return result
+    }
+
     /// Sweeps to the end of a pass.
     @discardableResult
-    func sweepAll(now: UInt64, retention: UInt64 = 60_000) -> SweepResult {
+    func sweepAll(now: UInt64, retention: UInt64 = 60_000, removable: Version = Version(rawValue: .max)) -> SweepResult
+    {
         var total = SweepResult()
         while !total.finishedPass {
-            let part = sweep(now: now, tombstoneRetentionMilliseconds: retention, budget: 5_000)
+            let part = sweepSlice(now: now, retention: retention, removable: removable, budget: 5_000)
             total.cost += part.cost
             total.expired += part.expired
             total.dropped += part.dropped

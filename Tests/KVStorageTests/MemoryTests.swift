@@ -10,7 +10,6 @@ struct MemoryTests {
         let pool = MemoryPool(hashSeed: 1)
         defer { withExtendedLifetime(pool) {} }
         let allocator = pool.allocator
-        #expect(allocator.capacity(80) == 80)
         for size in 32...200_000 {
             let capacity = allocator.capacity(size)
             #expect(capacity >= size)
@@ -19,6 +18,15 @@ struct MemoryTests {
         for index in 0..<SizeClass.count {
             #expect(SizeClass(bytes: SizeClass(index: index).requestBytes).index == index)
         }
+    }
+
+    @Test
+    func aKeyOf16BytesWithAValueOf32Takes72() {
+        let pool = MemoryPool(hashSeed: 1)
+        defer { withExtendedLifetime(pool) {} }
+        #expect(MemoryLayout<EntryHeader>.size == EntryHeader.bytes)
+        #expect(MemoryLayout<SegmentHeader>.size == SegmentHeader.bytes)
+        #expect(pool.allocator.capacity(EntryHeader.bytes + 16 + 32) == 72)
     }
 
     @Test
@@ -54,10 +62,10 @@ struct MemoryTests {
             // Around the largest size class, and into pages.
             let value = [UInt8](repeating: 1, count: Int.random(in: 30_000...70_000, using: &generator))
             let key = bytes("\(Int.random(in: 0..<50, using: &generator))")
-            store.merge(Record(key: key, value: value, version: Version(milliseconds: UInt64(step), writer: 1)), now: 1)
+            store.merge(Record(key: key, value: value, version: Version(rawValue: UInt64(step))), now: 1)
         }
         for number in 0..<50 {
-            let version = Version(milliseconds: 10_000, writer: 1)
+            let version = Version(rawValue: 10_000)
             store.merge(Record(key: bytes("\(number)"), value: [], version: version, kind: .deleted), now: 1)
         }
         store.sweepAll(now: 100_000)
@@ -71,7 +79,7 @@ struct MemoryTests {
         let store = ShardStore(pool: pool, stripeCount: 8)
         let value = [UInt8](repeating: 1, count: 1 << 20)
         for number in 0..<100 {
-            let version = Version(milliseconds: 1, writer: UInt64(number))
+            let version = Version(view: 1, count: UInt32(number))
             store.merge(Record(key: bytes("\(number)"), value: value, version: version, expiresAt: 10_000), now: 1)
         }
         let before = pool.allocatedBytes
@@ -88,13 +96,12 @@ struct MemoryTests {
     func fewDueRecordsOfAFullSegmentMayWait() {
         let store = ShardStore(pool: MemoryPool(hashSeed: 5), stripeCount: 1)
         for number in 0..<256 {
-            let version = Version(time: 1, writer: 1)
+            let version = Version(rawValue: 1)
             let expiresAt: UInt64 = number == 0 ? 10_000 : 0
             store.merge(Record(key: bytes("\(number)"), value: [1], version: version, expiresAt: expiresAt), now: 1)
         }
         func expired(_ now: UInt64) -> Int {
-            store.sweep(now: now, tombstoneRetentionMilliseconds: 60_000, patienceMilliseconds: 4_000, budget: .max)
-                .expired
+            store.sweepSlice(now: now, patience: 4_000, budget: .max).expired
         }
         #expect(expired(11_999) == 0)
         #expect(expired(12_000) == 1)
@@ -104,13 +111,12 @@ struct MemoryTests {
     func tombstonesMayWaitLonger() {
         let store = ShardStore(pool: MemoryPool(hashSeed: 5), stripeCount: 1)
         for number in 0..<256 {
-            let version = Version(time: 1, writer: 1)
+            let version = Version(rawValue: 1)
             let kind = number == 0 ? RecordKind.deleted : .live
             store.merge(Record(key: bytes("\(number)"), value: [], version: version, kind: kind), now: 1_000)
         }
         func dropped(_ now: UInt64) -> Int {
-            store.sweep(now: now, tombstoneRetentionMilliseconds: 60_000, patienceMilliseconds: 4_000, budget: .max)
-                .dropped
+            store.sweepSlice(now: now, patience: 4_000, budget: .max).dropped
         }
         #expect(dropped(69_000) == 0)
         #expect(dropped(69_001) == 1)
@@ -121,40 +127,46 @@ struct MemoryTests {
     func muchThatIsDueIsNoticedBeforePatienceEnds() {
         let store = ShardStore(pool: MemoryPool(hashSeed: 5), stripeCount: 64)
         for number in 0..<64 * 256 {
-            let version = Version(time: 1, writer: 1)
+            let version = Version(rawValue: 1)
             store.merge(Record(key: bytes("\(number)"), value: [1], version: version, expiresAt: 10_000), now: 1)
         }
-        let result = store.sweep(
-            now: 10_000,
-            tombstoneRetentionMilliseconds: 60_000,
-            patienceMilliseconds: 7_000,
-            budget: .max
-        )
+        let result = store.sweepSlice(now: 10_000, patience: 7_000, budget: .max)
         #expect(result.expired > 128)
         #expect(result.expired < 64 * 256)
     }
 
     @Test
-    func tombstonesAreDroppedByAgeOnceTheyAreCommitted() {
+    func aTombstoneGoesWhenItIsOldAndRemovable() {
         let store = ShardStore(pool: MemoryPool(hashSeed: 5), stripeCount: 1)
-        let version = Version(time: 7, writer: 1)
-        store.merge(Record(key: [1], value: [], version: version, kind: .deleted), isPending: true, now: 1_000)
-        #expect(store.sweepAll(now: 100_000).dropped == 0)
-        store.commit([1], version)
-        #expect(store.sweepAll(now: 61_000).dropped == 0)
-        #expect(store.droppedTime == 0)
-        #expect(store.sweepAll(now: 61_001).dropped == 1)
-        #expect(store.find([1]) == nil && store.droppedTime == 7)
+        let version = Version(rawValue: 7)
+        store.merge(Record(key: [1], value: [], version: version, kind: .deleted), now: 1_000)
+        for removable in [Version.none, Version(rawValue: 6)] {
+            #expect(store.sweepAll(now: 100_000, removable: removable).dropped == 0)
+        }
+        #expect(store.sweepAll(now: 61_000, removable: version).dropped == 0)
+        #expect(store.horizon == .none)
+        #expect(store.sweepAll(now: 61_001, removable: version).dropped == 1)
+        #expect(store.find([1]) == nil && store.horizon == version)
+        store.raiseHorizon(to: Version(rawValue: 6))
+        #expect(store.horizon == version)
     }
 
-    /// All keys of a shard would have to be written with greater versions than the greatest that is gone.
-    @Test
-    func tombstonesFromTheFutureStay() {
+    /// A replica waits for its primary's tombstone, however long that takes.
+    @Test(arguments: [false, true])
+    func aValuePastItsDeadlineStaysAndIsReportedInEachPass(isTaken: Bool) {
         let store = ShardStore(pool: MemoryPool(hashSeed: 5), stripeCount: 1)
-        let version = Version(milliseconds: 500_000, writer: 1)
-        store.merge(Record(key: [1], value: [], version: version, kind: .deleted), now: 1_000)
-        #expect(store.sweepAll(now: 499_999).dropped == 0 && store.droppedTime == 0)
-        #expect(store.sweepAll(now: 500_000).dropped == 1 && store.droppedTime == version.time)
+        let record = Record(key: [1], value: [2], version: Version(rawValue: 1), expiresAt: 10_000)
+        store.merge(record, now: 20_000)
+        store.merge(Record(key: [2], value: [2], version: Version(rawValue: 2)), now: 20_000)
+        for now: UInt64 in [20_000, 20_001, 1_500_000, 9_000_000, 1 << 40] {
+            var keys: [[UInt8]] = []
+            let result = store.sweep(now: now, tombstoneRetentionMilliseconds: 0, removable: .none, budget: .max) {
+                keys.append(Array($0))
+                return isTaken
+            }
+            #expect(keys == [[1]] && result.expired == (isTaken ? 1 : 0))
+            #expect(store.find([1]) == record)
+        }
     }
 
     @Test
@@ -164,7 +176,7 @@ struct MemoryTests {
         let store = ShardStore(pool: pool, stripeCount: 4)
         func record(_ number: Int, _ time: UInt64, _ kind: RecordKind = .live) -> Record {
             let value = kind == .live ? [UInt8](repeating: 1, count: 300) : []
-            return Record(key: bytes("\(number)"), value: value, version: Version(time: time, writer: 1), kind: kind)
+            return Record(key: bytes("\(number)"), value: value, version: Version(rawValue: time), kind: kind)
         }
         var stored = 0
         while store.merge(record(stored, 1), now: 1) == .stored { stored += 1 }
@@ -191,12 +203,12 @@ struct MemoryTests {
             let record = Record(
                 key: bytes("\(number)"),
                 value: [UInt8](repeating: 1, count: 1_000),
-                version: Version(time: 1, writer: 1)
+                version: Version(rawValue: 1)
             )
             if store.merge(record, now: 1) == .outOfMemory { break }
             number += 1
         }
-        let tombstone = Record(key: bytes("new"), value: [], version: Version(time: 1, writer: 1), kind: .deleted)
+        let tombstone = Record(key: bytes("new"), value: [], version: Version(rawValue: 1), kind: .deleted)
         #expect(store.merge(tombstone, now: 1) == .stored)
     }
 
@@ -217,14 +229,14 @@ struct MemoryTests {
         var record = Record(
             key: key,
             value: [UInt8](repeating: 0xAB, count: valueCount),
-            version: Version(time: 1, writer: 1)
+            version: Version(rawValue: 1)
         )
         #expect(store.merge(record, now: 1) == .stored)
         #expect(store.find(key) == record)
         // A little larger or smaller: in place, or elsewhere.
         for delta in [1, 3, 200, -2] where valueCount + delta >= 0 {
             record.value = [UInt8](repeating: UInt8(truncatingIfNeeded: delta), count: valueCount + delta)
-            record.version.time += 1
+            record.version.rawValue += 1
             #expect(store.merge(record, now: 1) == .stored)
             #expect(store.find(key) == record)
         }

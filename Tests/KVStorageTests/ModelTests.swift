@@ -21,11 +21,13 @@ struct ModelTests {
             switch Int.random(in: 0..<1_000, using: &generator) {
             case 0:
                 let retention = UInt64.random(in: 0...8_000, using: &generator)
-                store.sweepAll(now: now, retention: retention)
-                model.sweep(now: now, retention: retention)
+                let removable = Version(rawValue: now - UInt64.random(in: 0...4_000, using: &generator))
+                store.sweepAll(now: now, retention: retention, removable: removable)
+                model.sweep(now: now, retention: retention, removable: removable)
+                #expect(store.horizon == model.horizon)
             case 1:
                 let maxBytes = Int.random(in: 1...20_000, using: &generator)
-                #expect(store.contents(maxBytes: maxBytes, now: now) == model.contents(now: now))
+                #expect(store.contents(maxBytes: maxBytes) == model.contents)
             case 2...200:
                 let key = Model.randomKey(keyCount, &generator)
                 #expect(store.find(key) == model.records[key].map(\.record))
@@ -34,11 +36,10 @@ struct ModelTests {
                 #expect(store.merge(record, now: now) == model.merge(record, now: now))
             }
         }
-        let now = UInt64(1_020_000)
-        #expect(store.contents(now: now) == model.contents(now: now))
+        #expect(store.contents() == model.contents)
         #expect(store.statistics == model.statistics)
         store.sweepAll(now: .max - 1, retention: 0)
-        model.sweep(now: .max - 1, retention: 0)
+        model.sweep(now: .max - 1, retention: 0, removable: Version(rawValue: .max))
         #expect(store.statistics == model.statistics)
         while !store.release(budget: 1_000) {}
         #expect(store.statistics == ShardStatistics())
@@ -68,43 +69,33 @@ private struct Model {
     }
 
     var records: [[UInt8]: Kept] = [:]
+    var horizon = Version.none
 
     mutating func merge(_ record: Record, now: UInt64) -> MergeOutcome {
         var record = record
-        if record.kind == .live, record.expiresAt != 0, record.expiresAt <= now { record.kind = .expired }
-        if record.kind != .live { record.value = [] }
-        if record.kind == .expired, record.expiresAt == 0 { record.expiresAt = now }
-        if record.kind == .deleted { record.expiresAt = 0 }
+        if record.kind == .deleted { (record.value, record.expiresAt) = ([], 0) }
         if let current = records[record.key]?.record {
             if record.version < current.version { return .superseded(current.version) }
             if record.version == current.version, record.kind.rawValue <= current.kind.rawValue { return .unchanged }
         }
-        records[record.key] = Kept(record: record, birth: record.kind == .deleted ? now : record.expiresAt)
+        records[record.key] = Kept(record: record, birth: now)
         return .stored
     }
 
-    mutating func sweep(now: UInt64, retention: UInt64) {
-        for (key, var kept) in records {
-            if kept.record.kind == .live, kept.record.expiresAt != 0, kept.record.expiresAt <= now {
-                kept.record.kind = .expired
-                kept.record.value = []
-                records[key] = kept
+    mutating func sweep(now: UInt64, retention: UInt64, removable: Version) {
+        for (key, kept) in records {
+            var record = kept.record
+            if record.kind == .deleted, now - kept.birth > retention, record.version <= removable {
+                records[key] = nil
+                horizon = max(horizon, record.version)
+            } else if record.expiresAt != 0, record.expiresAt <= now {
+                record.kind = .deleted
+                _ = merge(record, now: now)
             }
-            let isDroppable = now > kept.birth + retention
-            if kept.record.kind != .live, isDroppable { records[key] = nil }
         }
     }
 
-    func contents(now: UInt64) -> [[UInt8]: Record] {
-        records.mapValues { kept in
-            var record = kept.record
-            if record.kind == .live, record.expiresAt != 0, record.expiresAt <= now {
-                record.kind = .expired
-                record.value = []
-            }
-            return record
-        }
-    }
+    var contents: [[UInt8]: Record] { records.mapValues(\.record) }
 
     var statistics: ShardStatistics {
         var total = ShardStatistics()
@@ -128,16 +119,11 @@ private struct Model {
     /// Few versions, so that equal ones meet. A version means one value, one deadline.
     static func randomRecord(_ keyCount: Int, now: UInt64, _ generator: inout SeededGenerator) -> Record {
         let key = randomKey(keyCount, &generator)
-        let version = Version(milliseconds: now + UInt64.random(in: 0..<40, using: &generator), writer: 7)
-        var content = SeededGenerator(seed: version.time)
-        let value = [UInt8](repeating: UInt8(version.milliseconds & 0xFF), count: Int(content.next() % 300))
-        let expiresAt = content.next() % 3 == 0 ? 0 : version.milliseconds + content.next() % 6_000
-        let kind: RecordKind =
-            switch Int.random(in: 0..<10, using: &generator) {
-            case 0: .expired
-            case 1: content.next() % 4 == 0 ? .deleted : .live
-            default: .live
-            }
+        let version = Version(rawValue: now + UInt64.random(in: 0..<40, using: &generator))
+        var content = SeededGenerator(seed: version.rawValue)
+        let value = [UInt8](repeating: UInt8(version.rawValue & 0xFF), count: Int(content.next() % 300))
+        let expiresAt = content.next() % 3 == 0 ? 0 : version.rawValue + content.next() % 6_000
+        let kind: RecordKind = Int.random(in: 0..<8, using: &generator) == 0 ? .deleted : .live
         return Record(key: key, value: value, version: version, expiresAt: expiresAt, kind: kind)
     }
 }

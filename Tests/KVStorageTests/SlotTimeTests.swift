@@ -36,10 +36,8 @@ struct SlotTimeTests {
         #expect(Self.time(0, .live) == .none)
         #expect(Self.time(1 << 40, .live).deadlineBit == 1)
         #expect(Self.time(1 << 40, .live).birthBit == 0)
-        for kind in [RecordKind.deleted, .expired] {
-            #expect(Self.time(1 << 40, kind).birthBit == 1)
-            #expect(Self.time(1 << 40, kind).deadlineBit == 0)
-        }
+        #expect(Self.time(1 << 40, .deleted).birthBit == 1)
+        #expect(Self.time(1 << 40, .deleted).deadlineBit == 0)
     }
 
     /// After a pause of hours, and at the end of time.
@@ -47,7 +45,7 @@ struct SlotTimeTests {
     func whatIsLongPastIsFoundToo(pause: UInt64) {
         let store = ShardStore(pool: MemoryPool(hashSeed: 5), stripeCount: 1)
         for number in 0..<1_000 {
-            let version = Version(time: 1, writer: 1)
+            let version = Version(rawValue: 1)
             let expiresAt = UInt64(1_000_000 + 1_000 * number)
             store.merge(Record(key: bytes("\(number)"), value: [1], version: version, expiresAt: expiresAt), now: 1)
         }

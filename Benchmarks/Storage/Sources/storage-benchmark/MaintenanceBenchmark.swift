@@ -40,7 +40,7 @@ struct MaintenanceBenchmark {
             var result = SweepResult()
             while !result.finishedPass {
                 steps.measure {
-                    result = table.store.sweep(now: now, tombstoneRetentionMilliseconds: 60_000, budget: budget)
+                    result = table.sweep(now: now, budget: budget)
                 }
                 moved += result.moved
             }
@@ -53,7 +53,7 @@ struct MaintenanceBenchmark {
         var result = SweepResult()
         while !result.finishedPass {
             steps.measure {
-                result = table.store.sweep(now: now, tombstoneRetentionMilliseconds: 60_000, budget: budget)
+                result = table.sweep(now: now, budget: budget)
             }
         }
         report(what, steps, table)

@@ -52,7 +52,7 @@ struct StructureBenchmark {
         while hasMore {
             steps.measure {
                 hasMore = index.step(now: 11_000) { key in
-                    table.expire(key, time: 2, expiresAt: deadline(key))
+                    table.delete(key, time: 2, now: 11_000)
                     expired += 1
                 }
             }
@@ -81,13 +81,12 @@ struct StructureBenchmark {
         }
         var steps = StepTimes()
         var result = SweepResult()
-        var expired = 0
         while !result.finishedPass {
             steps.measure {
-                result = table.store.sweep(now: 11_000, tombstoneRetentionMilliseconds: 60_000, budget: budget)
+                result = table.sweep(now: 11_000, budget: budget)
             }
-            expired += result.expired
         }
+        let expired = table.store.statistics.tombstoneCount
         precondition(expired == keyCount / 2, "each due key expires once")
         return self.result(name, set, update, steps.total, expired, steps)
     }

@@ -23,10 +23,17 @@ struct Table {
         merge(number, kind: .live, value: UnsafeRawBufferPointer(value), time: time, expiresAt: expiresAt, now: now)
     }
 
-    /// What an index that found a passed deadline does to the table.
-    func expire(_ number: Int, time: UInt64, expiresAt: UInt64) {
-        let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
-        merge(number, kind: .expired, value: nothing, time: time, expiresAt: expiresAt, now: expiresAt)
+    /// One slice of a sweep. Tombstones then replace the values that it reported, as on a primary.
+    func sweep(now: UInt64, budget: Int) -> SweepResult {
+        var due: [Int] = []
+        let removable = Version(rawValue: .max)
+        let result = store.sweep(now: now, tombstoneRetentionMilliseconds: 60_000, removable: removable, budget: budget)
+        {
+            due.append($0.loadUnaligned(as: Int.self))
+            return true
+        }
+        for number in due { delete(number, time: 2, now: now) }
+        return result
     }
 
     func delete(_ number: Int, time: UInt64, now: UInt64) {
@@ -53,13 +60,13 @@ struct Table {
             hash: hash,
             fingerprint: RoutingHash.fingerprint(key),
             value: value,
-            version: Version(time: time, writer: 1),
+            version: Version(rawValue: time),
             expiresAt: expiresAt,
             kind: kind,
             now: now
         )
         stripe.unlock()
-        precondition(outcome == .stored, "the benchmark's writes are newer each time")
+        precondition(outcome == .stored || outcome == .unchanged, "no write of the benchmark is older, or lacks memory")
     }
 }
 
