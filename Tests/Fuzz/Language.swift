@@ -46,7 +46,7 @@ struct Asker {
     /// Whether a server may answer OK.
     func may(_ method: Method) -> Bool {
         switch method {
-        case .set, .delete: mayWrite
+        case .set, .delete, .replicateSet, .raiseVersions: mayWrite
         case .get, .getShardContents, .getStatus, .getShardMap, .getView, .authenticate: mayRead
         default: false
         }

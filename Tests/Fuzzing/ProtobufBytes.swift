@@ -20,22 +20,30 @@ extension [UInt8] {
     }
 }
 
-/// The fields of a message that have a length: bytes, texts and messages.
+/// The fields of a message, but for its varints.
 struct FieldWalk: Sequence, IteratorProtocol {
+    enum Field {
+        case fixed64(UInt64)
+        /// Also a text or a message.
+        case bytes([UInt8])
+    }
+
     private var rest: ArraySlice<UInt8>
 
     init(_ message: [UInt8]) { rest = message[...] }
 
-    mutating func next() -> [UInt8]? {
+    mutating func next() -> Field? {
         while let tag = varint() {
             switch tag & 7 {
             case 0: _ = varint()
-            case 1: rest = rest.dropFirst(8)
+            case 1:
+                defer { rest = rest.dropFirst(8) }
+                return .fixed64(rest.prefix(8).reversed().reduce(0) { $0 << 8 | UInt64($1) })
             case 2:
                 guard let count = varint(), count <= UInt64(rest.count) else { return nil }
                 let bytes = Array(rest.prefix(Int(count)))
                 rest = rest.dropFirst(bytes.count)
-                return bytes
+                return .bytes(bytes)
             default: return nil
             }
         }

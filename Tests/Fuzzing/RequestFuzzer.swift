@@ -32,6 +32,12 @@ package struct RequestFuzzer: Sendable {
     /// Bytes of earlier answers: tokens, marks and keys, which are sent back where they belong and where they do not.
     private var heard: [[UInt8]] = []
 
+    /// Numbers of earlier answers that may be those of views, and those that may be versions.
+    private var views: [UInt64] = []
+    private var versions: [UInt64] = []
+    /// About the number of the newest call, which all of the few clients share.
+    private var callNumber: UInt64 = 0
+
     private static let heardMax = 64
     private static let depthMax = 4
     private static let keys = (0..<50).map { Array("key \($0)".utf8) }
@@ -50,6 +56,7 @@ package struct RequestFuzzer: Sendable {
     /// The payload of a request to this method.
     package mutating func payload(of method: Method) -> [UInt8] {
         guard let input = Self.inputs[method] else { preconditionFailure("kv.proto has no method \(method)") }
+        if random.chance(0.1) { callNumber += 1 }
         var bytes = message(input.pointee, depth: 0)
         if random.chance(0.02) { bytes += message(input.pointee, depth: 0) }
         if random.chance(0.02) { bytes.removeLast(random.number(0...bytes.count)) }
@@ -60,11 +67,25 @@ package struct RequestFuzzer: Sendable {
     }
 
     /// Takes in the payload of an answer.
-    package mutating func hear(_ payload: [UInt8]) {
-        for bytes in FieldWalk(payload) where !bytes.isEmpty && bytes.count < 100 {
-            if heard.count == Self.heardMax { heard.remove(at: random.number(0...heard.count - 1)) }
-            heard.append(bytes)
+    package mutating func hear(_ payload: [UInt8]) { hear(payload, depth: 0) }
+
+    private mutating func hear(_ payload: [UInt8], depth: Int) {
+        for field in FieldWalk(payload) {
+            switch field {
+            case .fixed64(let number) where number >> 32 == 0: Self.keep(number, in: &views, atMost: 8)
+            case .fixed64(let number): Self.keep(number, in: &versions, atMost: Self.heardMax)
+            case .bytes(let bytes):
+                if (1..<100).contains(bytes.count) { Self.keep(bytes, in: &heard, atMost: Self.heardMax) }
+                // The view in an error.
+                if depth == 0, bytes.count < 1000 { hear(bytes, depth: 1) }
+            }
         }
+    }
+
+    private static func keep<Element: Equatable>(_ element: Element, in list: inout [Element], atMost count: Int) {
+        if list.contains(element) { return }
+        if list.count == count { list.removeFirst() }
+        list.append(element)
     }
 
     nonisolated(unsafe) private static let inputs: [Method: UnsafePointer<ProtobufCMessageDescriptor>] = {
@@ -93,6 +114,9 @@ package struct RequestFuzzer: Sendable {
 
     private mutating func count(of field: ProtobufCFieldDescriptor) -> Int {
         if random.chance(0.03) { return 2 }
+        // Most Sets with one of these fields write nothing, or cannot be replicated by a client.
+        let rare = ["if_version", "if_absent", "with_version", "durability", "copy"]
+        if rare.contains(String(cString: field.name)) { return random.chance(0.2) ? 1 : 0 }
         if field.label != PROTOBUF_C_LABEL_REPEATED { return random.chance(0.8) ? 1 : 0 }
         let many = field.type == PROTOBUF_C_TYPE_MESSAGE ? 30 : 2000
         return random.chance(0.02) ? random.number(0...many) : random.number(0...3)
@@ -124,21 +148,37 @@ package struct RequestFuzzer: Sendable {
     // MARK: Values
 
     private mutating func number(_ field: String) -> UInt64 {
-        if random.chance(0.5) { return edge() }
+        // A call id has four numbers, and all must fit.
+        let isOfCall = ["client", "number", "first_open", "began_ms"].contains(field)
+        if random.chance(isOfCall ? 0.1 : 0.5) { return edge() }
         let now = knowledge.now
-        if field == "shard" { return UInt64(random.number(1...knowledge.shardCount)) }
-        if field.contains("epoch") { return knowledge.epoch &+ UInt64(random.number(0...2)) }
+        switch field {
+        case "shard": return UInt64(random.number(1...knowledge.shardCount))
+        case "client": return UInt64(random.number(1...4))
+        case "number": return callNumber + UInt64(random.number(0...20))
+        case "first_open": return callNumber - min(callNumber, UInt64(random.number(0...5)))
+        case "began_ms": return now &+ UInt64(random.number(0...3000)) &- 1000
+        case "view": return pick([0, view()])
+        case "if_version", "above", "after", "since": return version()
+        case "ttl_ms": return UInt64(pick([0, 0, 1, 1000, 100_000]))
+        default: break
+        }
         if field.hasPrefix("max_") { return UInt64(pick([0, 1, 100, 10_000, 1 << 20])) }
-        if field == "version_time" { return now &+ UInt64(random.number(0...3000)) &- 1000 << 16 }
-        if field == "ttl_ms" { return UInt64(pick([0, 0, 1, 1000, 100_000])) }
         if field.hasSuffix("_ms") { return pick([0, now, now &- 1000, now &+ 20_000, now &- 100_000]) }
-        return field == "view" ? 0 : random.next() >> UInt64(random.number(0...63))
+        return random.next() >> UInt64(random.number(0...63))
+    }
+
+    private mutating func view() -> UInt64 { pick(views + [knowledge.epoch]) &+ pick([0, 0, 0, 1, .max]) }
+
+    private mutating func version() -> UInt64 {
+        if random.chance(0.5), !versions.isEmpty { return pick(versions) }
+        return view() << 32 | UInt64(random.number(0...20))
     }
 
     private mutating func edge() -> UInt64 {
         let powers: [UInt64] = [7, 8, 14, 16, 30, 31, 32, 48, 53, 62, 63].map { 1 << $0 }
         let latest = TimeToLive.latest
-        return pick([0, powers.randomElement(using: &random)!, latest, latest << 16, knowledge.now << 16])
+        return pick([0, powers.randomElement(using: &random)!, latest, knowledge.epoch << 32, 0xFFFF_FFFF << 32])
             &+ pick([0, 0, 1, .max])
     }
 
