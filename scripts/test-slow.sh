@@ -49,7 +49,8 @@ step "simulation"
 "$switches/Simulate" --histories "$histories" --seed 1
 
 step "each rule left out"
-"$switches/Simulate" --each-rule --histories "$histories" --seed 1
+# Each rule needs only the histories up to its first violation.
+"$switches/Simulate" --each-rule --histories 5000 --seed 1
 
 step "requests that no client would send"
 "$switches/Fuzz" --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed 1
