@@ -98,7 +98,7 @@ extension ServerLoop {
                 if !connection.pointee.input.isEmpty { connection.pointee.input.clear() }
                 if output.count == 0 {
                     connection.pointee.protocolState.owedCount += 1
-                    owe(connection, answers: 1, bytes: crossConnectionBatch[index].bytes.count + lateBytes)
+                    owe(connection, answers: 1, to: crossConnectionBatch[index].bytes, lateBytes: lateBytes, handler)
                     return finishOwing(connection)
                 }
                 finish(connection)

@@ -18,20 +18,24 @@ package final class EpollServer: Sendable {
 
     private let configuration: ServerConfiguration
     private let logger: Logger
+    private let dialer: Dialer
     let gauges = ServerGauges()
     private let state = Mutex(State.ready)
     /// Runs a loop on the thread that calls it, until the server stops.
     private let runLoop: @Sendable (_ loop: Int, consuming ServerLoop) -> Void
 
+    /// - Parameter dialer: its connections to other nodes live in this server's loops.
     /// - Parameter makeHandler: is called once on each loop's thread, which is the only one to use that handler. Its
     ///   second argument takes late answers to the loop's connections.
     package init<Handler: RequestHandler>(
         configuration: ServerConfiguration,
         logger: Logger,
+        dialer: Dialer = Dialer(),
         makeHandler: @escaping @Sendable (_ loop: Int, any LateAnswers) -> Handler
     ) {
         self.configuration = configuration
         self.logger = logger
+        self.dialer = dialer
         runLoop = { number, loop in
             var loop = loop
             loop.run(handler: makeHandler(number, loop.mailbox))
@@ -85,13 +89,14 @@ package final class EpollServer: Sendable {
         state.withLock { state in
             guard case .ready = state else { preconditionFailure("a server is started once") }
             let threads = loops.indices.map { number in
-                Thread.start(named: "loop-\(number)") { [configuration, logger, gauges, runLoop] in
+                Thread.start(named: "loop-\(number)") { [configuration, logger, gauges, dialer, runLoop] in
                     let loop = ServerLoop(
                         configuration: configuration,
                         logger: logger,
                         gauges: gauges,
                         mailbox: loops[number],
                         loops: loops,
+                        dialer: dialer,
                         acceptor: number == 0 ? acceptor : nil
                     )
                     runLoop(number, loop)
@@ -105,7 +110,7 @@ package final class EpollServer: Sendable {
     package func beginDraining() {
         gauges.isDraining.store(true, ordering: .releasing)
         state.withLock { state in
-            if case .running(_, let loops) = state { for loop in loops { loop.wake() } }
+            if case .running(_, let loops) = state { for loop in loops { loop.ring() } }
         }
     }
 
@@ -117,7 +122,7 @@ package final class EpollServer: Sendable {
                 state = .stopped
                 return
             }
-            for loop in loops { loop.wake() }
+            for loop in loops { loop.ring() }
             for thread in threads { pthread_join(thread, nil) }
             // What was accepted last may have found its loop gone.
             for loop in loops {

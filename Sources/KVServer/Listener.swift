@@ -60,12 +60,8 @@ package struct Listener: Sendable {
         guard socket >= 0 else { throw Self.error(errno, name) }
         Self.set(socket, SOL_SOCKET, SO_REUSEADDR, 1)
         if candidate.ai_family == AF_INET6 { Self.set(socket, Int32(IPPROTO_IPV6), IPV6_V6ONLY, 1) }
-        // Accepted sockets inherit what follows. A peer that vanished is noticed after two minutes.
-        Self.set(socket, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
-        Self.set(socket, SOL_SOCKET, SO_KEEPALIVE, 1)
-        Self.set(socket, Int32(IPPROTO_TCP), TCP_KEEPIDLE, 60)
-        Self.set(socket, Int32(IPPROTO_TCP), TCP_KEEPINTVL, 15)
-        Self.set(socket, Int32(IPPROTO_TCP), TCP_KEEPCNT, 4)
+        // Accepted sockets inherit them.
+        Self.setConnectionOptions(socket)
         guard bind(socket, candidate.ai_addr, candidate.ai_addrlen) == 0, let address = BoundAddress(of: socket) else {
             let failure = errno
             close(socket)
@@ -84,6 +80,15 @@ package struct Listener: Sendable {
         self.address = address
         credentials = configuration.credentials
         acceptsPlain = configuration.acceptsPlain
+    }
+
+    /// Small writes leave at once, and a peer that vanished is noticed after two minutes.
+    static func setConnectionOptions(_ socket: Int32) {
+        set(socket, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
+        set(socket, SOL_SOCKET, SO_KEEPALIVE, 1)
+        set(socket, Int32(IPPROTO_TCP), TCP_KEEPIDLE, 60)
+        set(socket, Int32(IPPROTO_TCP), TCP_KEEPINTVL, 15)
+        set(socket, Int32(IPPROTO_TCP), TCP_KEEPCNT, 4)
     }
 
     private static func set(_ socket: Int32, _ level: Int32, _ option: Int32, _ value: Int32) {

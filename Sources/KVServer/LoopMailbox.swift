@@ -15,6 +15,14 @@ final class LoopMailbox: Sendable, LateAnswers {
     private let handoverCount = Atomic<Int>(0)
     private let lateAnswers = Mutex<[LateAnswer]>([])
     private let hasLate = Atomic(false)
+    /// Another thread has rung the alarm for `wake`, and the loop has not silenced it yet.
+    private let isRung = Atomic(false)
+    /// The loop's thread.
+    private let thread = Atomic<pthread_t>(0)
+    /// Only the loop's thread uses these two.
+    nonisolated(unsafe) let lateFrames = LateFrames()
+    /// The loop's own thread has asked for another pass.
+    @exclusivity(unchecked) nonisolated(unsafe) var wantsPass = false
 
     /// The tokens of what is no connection: no pointer has these values.
     static let listenerToken: UInt64 = 0
@@ -37,8 +45,20 @@ final class LoopMailbox: Sendable, LateAnswers {
         epoll.close()
     }
 
-    /// Makes the loop begin a pass now.
+    /// The calling thread is the loop's.
+    func claim() { thread.store(pthread_self(), ordering: .relaxed) }
+
+    /// The loop's own thread needs no system call for it, and other threads need one for all of them.
     func wake() {
+        if thread.load(ordering: .relaxed) == pthread_self() {
+            wantsPass = true
+        } else if !isRung.exchange(true, ordering: .sequentiallyConsistent) {
+            ring()
+        }
+    }
+
+    /// Makes the loop begin a new pass.
+    func ring() {
         var one: UInt64 = 1
         _ = write(alarm, &one, MemoryLayout<UInt64>.size)
     }
@@ -46,6 +66,7 @@ final class LoopMailbox: Sendable, LateAnswers {
     func silenceAlarm() {
         var count: UInt64 = 0
         _ = read(alarm, &count, MemoryLayout<UInt64>.size)
+        _ = isRung.exchange(false, ordering: .sequentiallyConsistent)
     }
 
     /// Gives a connection to this loop, which owns it from here on. It is in the list before its first event can be:
@@ -61,6 +82,10 @@ final class LoopMailbox: Sendable, LateAnswers {
     func send(_ answer: LateAnswer) { add(CollectionOfOne(answer)) }
 
     func send(contentsOf answers: [LateAnswer]) { add(answers) }
+
+    func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64) {
+        lateFrames.append(frame, count: 1, to: connection)
+    }
 
     /// The loop is woken for the first of several.
     private func add(_ answers: some Collection<LateAnswer> & Sendable) {

@@ -115,7 +115,8 @@ extension ServerLoop {
         let answers = connection.pointee.protocolState.owedCount - owedCount
         if answers > 0 {
             let lateBytes = exchange(&connection.pointee.protocolState.lateBytes, with: 0)
-            owe(connection, answers: answers, bytes: progress.consumed + lateBytes)
+            let requests = UnsafeRawBufferPointer(rebasing: bytes[..<progress.consumed])
+            owe(connection, answers: answers, to: requests, lateBytes: lateBytes, handler)
         }
         return progress
     }
@@ -256,5 +257,5 @@ extension ServerLoop {
         expect(connection, by: clock.monotonic + patience)
     }
 
-    private static func isTemporary(_ failure: Int32) -> Bool { failure == EAGAIN || failure == EINTR }
+    static func isTemporary(_ failure: Int32) -> Bool { failure == EAGAIN || failure == EINTR }
 }

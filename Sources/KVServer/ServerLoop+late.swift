@@ -1,17 +1,25 @@
 internal import KVWire
 
 extension ServerLoop {
-    /// Sends the answers that were not ready when their batches were over; all that a connection gets in one go.
+    /// Sends the answers that were not ready when their batches were over; all that a connection gets in one write.
     mutating func sendLateAnswers() {
-        let answers = mailbox.takeLateAnswers().sorted { $0.connection < $1.connection }
+        let late = mailbox.lateFrames
+        defer { late.removeAll() }
+        if mailbox.hasLateAnswers {
+            for answer in mailbox.takeLateAnswers() {
+                answer.frames.withUnsafeBytes { late.append($0, count: answer.count, to: answer.connection) }
+            }
+        }
+        late.sort()
         var next = 0
-        while next < answers.count {
-            let number = answers[next].connection
+        while next < late.runs.count {
+            let number = late.runs[next].connection
             let connection = connectionsByNumber[number]
             var count = 0
-            while next < answers.count, answers[next].connection == number {
-                if connection != nil { answers[next].frames.withUnsafeBytes { output.append($0) } }
-                count += answers[next].count
+            while next < late.runs.count, late.runs[next].connection == number {
+                let run = late.runs[next]
+                if connection != nil { output.append(.init(rebasing: late.bytes.bytes[run.start..<run.end])) }
+                count += run.count
                 next += 1
             }
             guard let connection else { continue }
@@ -25,9 +33,20 @@ extension ServerLoop {
     private static let owedRequestBytes = 512
 
     /// Requests were taken whose answers come later.
-    /// - Parameter bytes: of the requests, and of the records that they hold.
-    func owe(_ connection: Connection.Pointer, answers: Int, bytes: Int) {
-        connection.pointee.owedBytes += bytes + answers * Self.owedRequestBytes
+    /// - Parameter lateBytes: of the records that the requests hold.
+    func owe(
+        _ connection: Connection.Pointer,
+        answers: Int,
+        to requests: UnsafeRawBufferPointer,
+        lateBytes: Int,
+        _ handler: some RequestHandler
+    ) {
+        // Other answers wait for a node's Stores, so their connection is always read. It carries nothing else.
+        let isStore =
+            requests.count >= FrameHeader.byteCount
+            && FrameHeader(reading: requests.baseAddress!).code == Method.store.rawValue
+        if isStore && handler.isMember(connection: connection.pointee.protocolState.number) { return }
+        connection.pointee.owedBytes += requests.count + lateBytes + answers * Self.owedRequestBytes
     }
 
     /// `finish` where the client may be owed so much that it counts.

@@ -28,7 +28,7 @@ extension ServerLoop {
         if connection.pointee.isSpared || loops.count == 1 { return false }
         connection.pointee.isSpared = true
         gauges.leastWeight.store(weight(connection) / 2, ordering: .relaxed)
-        for loop in loops where loop !== mailbox { loop.wake() }
+        for loop in loops where loop !== mailbox { loop.ring() }
         return true
     }
 

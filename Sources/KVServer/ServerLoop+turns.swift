@@ -5,6 +5,7 @@ internal import KVWire
 extension ServerLoop {
     mutating func takeTurn(handler: some RequestHandler) {
         guard let connection = turns.next() else { return }
+        let lateCount = handler.lateCount
         let isWhole =
             connection.pointee.longAnswer == nil
             ? beginAnswer(connection, handler: handler) : continueAnswer(connection)
@@ -13,11 +14,15 @@ extension ServerLoop {
             return
         }
         connection.pointee.awaitsTurn = false
+        if handler.lateCount > lateCount {
+            connection.pointee.protocolState.owedCount += 1
+            owe(connection, answers: 1, to: .init(start: nil, count: 0), lateBytes: handler.lateBytes, handler)
+        }
         guard sendOutput(connection), sendRest(connection) else { return }
-        if connection.pointee.output.isEmpty && connection.pointee.hasWaitingFrames {
+        if connection.pointee.output.isEmpty && connection.pointee.hasWaitingFrames && !connection.pointee.isPaused {
             handleWaiting(connection, handler: handler)
         } else {
-            finish(connection)
+            finishOwing(connection)
         }
     }
 

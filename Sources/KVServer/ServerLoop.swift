@@ -18,6 +18,8 @@ struct ServerLoop: ~Copyable {
     let mailbox: LoopMailbox
     /// All of the server.
     let loops: [LoopMailbox]
+    /// Its connections to other nodes.
+    let dialer: LoopDialer
     var clock: LoopClock
     /// The responses of the connection that is being handled; empty between two.
     let output = OutputBuffer(capacity: ServerLoop.bufferBytes)
@@ -73,6 +75,7 @@ struct ServerLoop: ~Copyable {
         gauges: ServerGauges,
         mailbox: LoopMailbox,
         loops: [LoopMailbox],
+        dialer: Dialer,
         acceptor: Acceptor?
     ) {
         self.configuration = configuration
@@ -86,6 +89,8 @@ struct ServerLoop: ~Copyable {
         self.mailbox = mailbox
         self.loops = loops
         self.acceptor = acceptor
+        mailbox.claim()
+        self.dialer = LoopDialer(dialer, mailbox: mailbox, workspace: workspace, isFirst: mailbox === loops[0])
         acceptor?.open(on: mailbox.epoll)
     }
 
@@ -103,13 +108,17 @@ struct ServerLoop: ~Copyable {
     /// Runs until the server stops.
     mutating func run(handler: some RequestHandler) {
         var nextMaintenance: UInt64 = 0
+        var pause = 0
         var nextEvent = 0
         var accessRevision = handler.accessRevision
 
         while true {
             if nextEvent == eventCount {
                 let busy = waitingCount > 0 ? clock.busyNow : nil
-                eventCount = mailbox.epoll.wait(events, timeoutMilliseconds: waitMilliseconds(nextMaintenance))
+                eventCount = mailbox.epoll.wait(
+                    events,
+                    timeoutMilliseconds: min(pause, waitMilliseconds(nextMaintenance))
+                )
                 nextEvent = 0
                 if let busy { clock.beginPass(after: busy) } else { clock.beginPass() }
                 eventsCameAt = clock.busy
@@ -124,19 +133,18 @@ struct ServerLoop: ~Copyable {
             while nextEvent < eventCount && !isOverdue {
                 let event = events[nextEvent]
                 nextEvent += 1
-                if event.data.u64 > LoopMailbox.lastToken {
+                if Int64(bitPattern: event.data.u64) > LoopMailbox.lastToken {
                     let connection = Connection.Pointer(bitPattern: UInt(event.data.u64))!
                     handle(connection, events: event.events, handler: handler)
                 } else {
                     // Accepting may close a connection, and none must be freed while its request is in the batch.
                     answerCrossConnectionBatch(handler: handler)
-                    handle(token: event.data.u64)
+                    handle(token: event.data.u64, events: event.events)
                 }
             }
             answerCrossConnectionBatch(handler: handler)
-            // After the alarm is silenced: it tells of the next ones.
-            if mailbox.hasLateAnswers { sendLateAnswers() }
             if !turns.isEmpty { takeTurn(handler: handler) }
+            pause = endPass(handler)
             if !trials.isEmpty { judgeTrials(handler) }
             if !isDraining, gauges.isDraining.load(ordering: .acquiring) { beginDraining() }
             if owesGoAway { sayGoAway() }
@@ -144,17 +152,32 @@ struct ServerLoop: ~Copyable {
             if clock.monotonic >= nextMaintenance {
                 // Much work of its own takes its turn where requests come all the time, and all the turns where none
                 // do.
-                let pause = max(eventCount > 0 ? 1 : 0, handler.maintain(now: clock.now))
-                nextMaintenance = clock.monotonic + UInt64(pause)
+                nextMaintenance =
+                    clock.monotonic + UInt64(max(eventCount > 0 ? 1 : 0, handler.maintain(now: clock.now)))
+                pause = endPass(handler)
                 if exchange(&accessRevision, with: handler.accessRevision) != accessRevision { findRevoked(handler) }
             }
             if clock.monotonic >= nextDeadlineCheck { checkDeadlines(handler) }
         }
     }
 
-    /// An event that is no connection's.
-    private mutating func handle(token: UInt64) {
+    /// Lets the handler finish the pass, and writes what it has for other nodes and for clients. That is after the
+    /// alarm was silenced, so the alarm tells of whatever comes later.
+    /// - Returns: in how many milliseconds at the latest the handler wants the next pass.
+    @inline(__always)
+    private mutating func endPass(_ handler: some RequestHandler) -> Int {
+        dialer.completeFailed(now: clock.monotonic)
+        mailbox.wantsPass = false
+        let pause = handler.endPass(now: clock.now)
+        dialer.flush()
+        if mailbox.hasLateAnswers || !mailbox.lateFrames.runs.isEmpty { sendLateAnswers() }
+        return max(0, pause)
+    }
+
+    /// An event that is no client's.
+    private mutating func handle(token: UInt64, events: UInt32) {
         switch token {
+        case LoopDialer.tokenBit...: dialer.handle(token: token, events: events)
         case LoopMailbox.listenerToken: accept(isSecure: false)
         case LoopMailbox.secureListenerToken: accept(isSecure: true)
         default:
@@ -164,8 +187,8 @@ struct ServerLoop: ~Copyable {
     }
 
     private func waitMilliseconds(_ nextMaintenance: UInt64) -> Int {
-        if !turns.isEmpty { return 0 }
-        let next = min(nextMaintenance, nextDeadlineCheck)
+        if !turns.isEmpty || mailbox.wantsPass { return 0 }
+        let next = min(nextMaintenance, nextDeadlineCheck, dialer.nextPass)
         return next <= clock.monotonic ? 0 : Int(min(next - clock.monotonic, Self.longestWaitMilliseconds))
     }
 

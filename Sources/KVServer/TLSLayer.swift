@@ -31,6 +31,14 @@ package final class TLSLayer {
         plainStart = isHTTP2 ? UInt8(ascii: "P") : Preface.bytes.first
     }
 
+    /// For the side that dials.
+    /// - Parameter expectedName: the name that the server's certificate must be for.
+    init(_ context: TLSContext, expectedName: String) {
+        session = TLSSession(context, expectedName: expectedName)
+        acceptsPlain = false
+        plainStart = nil
+    }
+
     package enum Greeting {
         /// Of TLS, or of nothing that is known.
         case secure

@@ -41,10 +41,11 @@ public struct RequestFrame {
         )
     }
 
-    /// Its caller said how long it waits, and that is no longer than this.
+    /// Its caller said how long it waits, and that is no longer than this. A Store is never shed, because the
+    /// ones behind it need it.
     package func waitsNoLonger(than patienceMilliseconds: UInt32) -> Bool {
         // Without a timeout it is 0: such a caller waits for ever.
-        timeoutMilliseconds &- 1 < patienceMilliseconds
+        timeoutMilliseconds &- 1 < patienceMilliseconds && method != .store
     }
 }
 

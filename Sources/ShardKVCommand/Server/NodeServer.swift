@@ -166,7 +166,7 @@ final class NodeServer: Service {
         )
         self.node = node
         node.setMapError(mapError)
-        server = Self.makeServer(configuration, at: address, logger, node)
+        server = Self.makeServer(configuration, at: address, logger, node, surroundings.dialer)
         try Self.listen(server, configuration, membership, logger)
         grpc = try configuration.grpcListen.map { address throws(RegistryError) in
             try GRPCPort(address, node, inForce, peerOptions, configuration, logger)
@@ -203,7 +203,8 @@ final class NodeServer: Service {
         _ configuration: Configuration,
         at address: NodeAddress,
         _ logger: Logger,
-        _ node: Node
+        _ node: Node,
+        _ dialer: Dialer
     ) -> EpollServer {
         let address = ListenAddress(host: address.host, port: UInt16(address.port))
         var serverConfiguration = ServerConfiguration(
@@ -216,11 +217,11 @@ final class NodeServer: Service {
         serverConfiguration.maxConnections = configuration.maxConnections
         serverConfiguration.leastBytesPerSecond = configuration.leastBytesPerSecond
         guard let rules = configuration.security.rules?.rules else {
-            return EpollServer(configuration: serverConfiguration, logger: logger) { _, answers in
+            return EpollServer(configuration: serverConfiguration, logger: logger, dialer: dialer) { _, answers in
                 node.makeHandler(answers: answers)
             }
         }
-        return EpollServer(configuration: serverConfiguration, logger: logger) { _, answers in
+        return EpollServer(configuration: serverConfiguration, logger: logger, dialer: dialer) { _, answers in
             GuardedHandler(node.makeHandler(answers: answers), rules: rules)
         }
     }
@@ -286,7 +287,6 @@ final class NodeServer: Service {
         }
         await grpc?.shutDown()
         server.shutDown()
-        await surroundings.close()
         data?.close(logger)
         logger.info("ended")
     }
@@ -302,7 +302,7 @@ final class NodeServer: Service {
         let neighbours = SecurityFollower.Neighbours(
             host: addresses[node.name]?.host,
             hasOtherNodes: addresses.count > 1,
-            strangers: surroundings.strangers
+            strangers: surroundings.dialer.strangers
         )
         node.setSecurityProblems(security.refresh(neighbours))
     }

@@ -13,9 +13,8 @@ final class ServerSurroundings: Surroundings {
     private let clock = SteadyClock()
     private let eventLoopGroup: any EventLoopGroup
     private let registry: any Registry
-    private let peers: NodeConnections
-    private let bulkPeers: NodeConnections
-    private let times: ReplicationTimes
+    /// The server's loops take it, and hold its connections.
+    let dialer: Dialer
 
     /// - Parameter options: by which the other servers know this one.
     init(
@@ -26,24 +25,20 @@ final class ServerSurroundings: Surroundings {
     ) {
         self.eventLoopGroup = eventLoopGroup
         self.registry = registry
-        var options = options
+        var dialing = Dialer.Options()
         // A connection that died without a word is replaced before its node counts as silent for long.
-        options.silenceMilliseconds = Int64(times.silence * 4 / 5)
-        peers = NodeConnections(endpoints: [:], eventLoopGroup: eventLoopGroup, options: options)
-        bulkPeers = NodeConnections(endpoints: [:], eventLoopGroup: eventLoopGroup, options: options)
-        self.times = times
+        dialing.silenceMilliseconds = times.silence * 4 / 5
+        dialing.credentials = options.tls?.credentials
+        dialing.welcome = { node, hello throws(RPCError) in
+            try options.welcome(node, hello).map { ($0.request, $0.fault) }
+        }
+        dialer = Dialer(options: dialing)
     }
 
     /// Where the other nodes listen.
     func update(_ addresses: [String: NodeAddress]) {
-        let endpoints = addresses.mapValues { NodeEndpoint(host: $0.host, port: $0.port) }
-        for connections in [peers, bulkPeers] { connections.update(endpoints: endpoints) }
+        dialer.update(addresses.mapValues { Dialer.Address(host: $0.host, port: $0.port) })
     }
-
-    /// Why no connection to a node is possible although its address answers, by the node's name.
-    var strangers: [String: String] { peers.strangers }
-
-    func close() async { for connections in [peers, bulkPeers] { await connections.close() } }
 
     // MARK: Surroundings
 
@@ -53,7 +48,6 @@ final class ServerSurroundings: Surroundings {
     var wall: UInt64 { SteadyClock.wallMilliseconds }
 
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) {
-        // On the loop that asks for it, where there is one: its next request leaves from there too.
         eventLoopGroup.any().scheduleTask(in: .milliseconds(Int64(clamping: milliseconds)), body)
     }
 
@@ -63,8 +57,7 @@ final class ServerSurroundings: Surroundings {
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        let connections = timeoutMilliseconds >= times.bulk ? bulkPeers : peers
-        _ = connections.start(request, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
+        dialer.send(request, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
     }
 
     func replace(

@@ -1,0 +1,45 @@
+internal import KVWire
+
+/// A request to another node, and who waits for its answer. One thread at a time owns it.
+protocol DialedRequest: AnyObject, Sendable {
+    var node: String { get }
+    var method: Method { get }
+    /// By the monotonic clock.
+    var deadline: UInt64 { get }
+
+    /// Appends the encoded message, and releases it. To be called once.
+    func moveMessage(to output: OutputBuffer)
+
+    /// - Parameter result: the payload of an answer that is OK. It holds for the call.
+    func complete(_ result: Result<UnsafeRawBufferPointer, RPCError>)
+}
+
+/// A request with the types of its message and of its answer.
+final class TypedRequest<Request: RequestMessage>: DialedRequest, @unchecked Sendable {
+    let node: String
+    let deadline: UInt64
+    private var message: Request?
+    private let completion: (Result<Request.Response, RPCError>) -> Void
+
+    init(
+        _ message: Request,
+        to node: String,
+        deadline: UInt64,
+        _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
+    ) {
+        self.message = message
+        self.completion = completion
+        self.node = node
+        self.deadline = deadline
+    }
+
+    var method: Method { Request.method }
+
+    func moveMessage(to output: OutputBuffer) { message.take()?.append(to: output) }
+
+    func complete(_ result: Result<UnsafeRawBufferPointer, RPCError>) {
+        do throws(RPCError) {
+            completion(.success(try Request.Response(decoding: result.get())))
+        } catch { completion(.failure(error)) }
+    }
+}

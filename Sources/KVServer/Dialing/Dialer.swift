@@ -1,0 +1,120 @@
+internal import Glibc
+package import KVSecurity
+package import KVWire
+internal import Synchronization
+
+/// Sends requests to other nodes, on connections that live in the server's loops.
+///
+/// A request from a loop's thread uses that loop's connections, and leaves at the end of the pass. A request from any
+/// other thread goes through the first loop. The completion runs on the thread of that loop, and never inside `send`.
+/// After the server has stopped, no completion runs.
+package final class Dialer: Sendable {
+    /// Where a node listens.
+    package struct Address: Sendable, Hashable, CustomStringConvertible {
+        /// A host name or an IP address, IPv6 without brackets.
+        package var host: String
+        package var port: Int
+
+        package init(host: String, port: Int) {
+            self.host = host
+            self.port = port
+        }
+
+        package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+    }
+
+    /// The first request on a connection, and the check of its answer. The check returns nil for a right answer.
+    package typealias Introduction = (request: IntroduceRequest, fault: @Sendable (IntroduceResponse) -> RPCError?)
+
+    package struct Options: Sendable {
+        /// The longest time from the first attempt to connect until the node has proved who it is.
+        package var connectTimeoutMilliseconds: UInt64 = 1000
+        /// A request that times out ends its connection, if no bytes have moved for this long while answers were due.
+        package var silenceMilliseconds: UInt64 = 5000
+        /// The most bytes that wait to be written on one connection. A request beyond them fails.
+        package var maxQueuedBytes = 256 << 20
+        /// Nil = connections are not encrypted. A node's certificate must be for the node's name.
+        package var credentials: TLSCredentials?
+        /// Decides by its HELLO whether a server is the node that was meant. An error ends the connection before any
+        /// request leaves.
+        package var welcome: @Sendable (_ node: String, Hello) throws(RPCError) -> Introduction? = { _, _ in nil }
+
+        package init() {}
+    }
+
+    private struct State {
+        var addresses: [String: Address] = [:]
+        var strangers: [String: (message: String, seenAt: UInt64)] = [:]
+        /// Requests of other threads, for the first loop.
+        var queued: [any DialedRequest] = []
+        var firstLoop: LoopMailbox?
+    }
+
+    /// How long a failed attempt stays in `strangers`.
+    private static let strangerMilliseconds: UInt64 = 3000
+
+    /// Holds the `LoopDialer` of a loop's thread.
+    static let threadKey = {
+        var key = pthread_key_t()
+        pthread_key_create(&key, nil)
+        return key
+    }()
+
+    let options: Options
+    /// Changes with the addresses, and with each request of another thread.
+    let revision = Atomic(1)
+    private let state = Mutex(State())
+
+    package init(options: Options = Options()) { self.options = options }
+
+    /// Replaces the addresses of all nodes. Connections to other addresses end when their requests are answered.
+    package func update(_ addresses: [String: Address]) {
+        state.withLock { $0.addresses = addresses }
+        revision.add(1, ordering: .releasing)
+    }
+
+    /// Why the recent attempts to connect failed, for the nodes at whose address a stranger answers or TLS fails.
+    package var strangers: [String: String] {
+        let now = Self.now
+        return state.withLock { $0.strangers }.compactMapValues {
+            $0.seenAt + Self.strangerMilliseconds > now ? $0.message : nil
+        }
+    }
+
+    /// Sends a request. It fails with DEADLINE_EXCEEDED after its timeout, and with UNAVAILABLE when the node cannot be
+    /// reached or the connection ends. The reason is `indeterminate` if the node may have executed it.
+    package func send<Request: RequestMessage>(
+        _ request: Request,
+        to node: String,
+        timeoutMilliseconds: UInt32,
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
+    ) {
+        let request = TypedRequest(request, to: node, deadline: Self.now + UInt64(timeoutMilliseconds), completion)
+        if let pointer = pthread_getspecific(Self.threadKey) {
+            let loop = Unmanaged<LoopDialer>.fromOpaque(pointer).takeUnretainedValue()
+            if loop.shared === self { return loop.send(request) }
+        }
+        let loop = state.withLock { state in
+            state.queued.append(request)
+            return state.firstLoop
+        }
+        revision.add(1, ordering: .releasing)
+        loop?.wake()
+    }
+
+    // MARK: For the loops
+
+    static var now: UInt64 { SteadyClock.read(CLOCK_MONOTONIC) }
+
+    var addresses: [String: Address] { state.withLock { $0.addresses } }
+
+    func attach(firstLoop: LoopMailbox) { state.withLock { $0.firstLoop = firstLoop } }
+
+    func takeQueued() -> [any DialedRequest] { state.withLock { exchange(&$0.queued, with: []) } }
+
+    /// - Parameter failure: nil = the node was reached.
+    func noteAttempt(at node: String, failure: RPCError?) {
+        let now = Self.now
+        state.withLock { $0.strangers[node] = failure.flatMap { $0.reason == .stranger ? ($0.message, now) : nil } }
+    }
+}

@@ -1,0 +1,165 @@
+internal import Glibc
+internal import KVSecurity
+internal import KVWire
+internal import Synchronization
+
+/// The connections that one loop has made to other nodes. Only the loop's thread uses it.
+final class LoopDialer {
+    /// Each kind of request has a connection of its own, so that it never waits behind another kind.
+    private enum Lane: Int, CaseIterable {
+        case heartbeats, stores, pages, others
+
+        init(_ method: Method) {
+            switch method {
+            case .store: self = .stores
+            case .heartbeat: self = .heartbeats
+            case .gather, .getShardContents, .copy: self = .pages
+            default: self = .others
+            }
+        }
+    }
+
+    private final class Peer {
+        let address: Dialer.Address
+        var lanes = [DialedConnection?](repeating: nil, count: Lane.allCases.count)
+        var failedAttempts = 0
+        /// What the last attempt to connect met. Until `retryAt`, requests without a connection fail with it.
+        var failure: (error: RPCError, retryAt: UInt64)?
+
+        init(_ address: Dialer.Address) { self.address = address }
+    }
+
+    /// The epoll tokens of dialled connections have this bit, which no pointer has.
+    static let tokenBit: UInt64 = 1 << 63
+    /// The wait after the first failed attempt. It doubles up to the second.
+    private static let backoffMilliseconds: ClosedRange<UInt64> = 10...250
+
+    let shared: Dialer
+    let mailbox: LoopMailbox
+    let workspace: TLSWorkspace
+    /// Where answers are read.
+    let input = UnsafeMutableRawBufferPointer.allocate(byteCount: ServerLoop.bufferBytes, alignment: 64)
+    private let isFirst: Bool
+    @exclusivity(unchecked) private var revision = 0
+    @exclusivity(unchecked) private var peers: [String: Peer] = [:]
+    /// All that have not ended, by their tokens.
+    @exclusivity(unchecked) private var connections: [UInt64: DialedConnection] = [:]
+    private var lastToken = LoopDialer.tokenBit
+    /// Connections with requests of this pass.
+    @exclusivity(unchecked) private var unflushed: [DialedConnection] = []
+    /// Requests that have failed, and whose completions have yet to run.
+    @exclusivity(unchecked) private var failed: [(request: any DialedRequest, error: RPCError)] = []
+    /// When the next request or attempt to connect times out, by the monotonic clock.
+    @exclusivity(unchecked) private var nextTimeout = UInt64.max
+    /// Connections that wait for the addresses of a name.
+    @exclusivity(unchecked) private var resolving: [DialedConnection] = []
+
+    /// To be made on the loop's thread.
+    init(_ shared: Dialer, mailbox: LoopMailbox, workspace: TLSWorkspace, isFirst: Bool) {
+        self.shared = shared
+        self.mailbox = mailbox
+        self.workspace = workspace
+        self.isFirst = isFirst
+        pthread_setspecific(Dialer.threadKey, Unmanaged.passUnretained(self).toOpaque())
+        if isFirst { shared.attach(firstLoop: mailbox) }
+    }
+
+    deinit {
+        pthread_setspecific(Dialer.threadKey, nil)
+        input.deallocate()
+    }
+
+    func send(_ request: any DialedRequest) {
+        if shared.revision.load(ordering: .acquiring) != revision { follow() }
+        route(request)
+    }
+
+    private func route(_ request: any DialedRequest) {
+        guard let peer = peers[request.node] else {
+            let message = "the shard map has no node \(request.node)"
+            return fail(request, RPCError(.unavailable, message, retryAfterMilliseconds: 10))
+        }
+        let lane = Lane(request.method).rawValue
+        if let connection = peer.lanes[lane] { return connection.send(request) }
+        if let failure = peer.failure, Dialer.now < failure.retryAt { return fail(request, failure.error) }
+        lastToken += 1
+        let connection = DialedConnection(to: request.node, at: peer.address, token: lastToken, loop: self)
+        peer.lanes[lane] = connection
+        connections[lastToken] = connection
+        connection.send(request)
+        if !connection.connect() { resolving.append(connection) }
+    }
+
+    /// Takes the new addresses, and the requests of other threads.
+    private func follow() {
+        revision = shared.revision.load(ordering: .acquiring)
+        let queued = isFirst ? shared.takeQueued() : []
+        let addresses = shared.addresses
+        for (name, peer) in peers where addresses[name] != peer.address {
+            peers[name] = nil
+            let error = RPCError(.unavailable, "the node has left \(peer.address)", reason: .draining)
+            for connection in peer.lanes { connection?.retire(error) }
+        }
+        for (name, address) in addresses where peers[name] == nil { peers[name] = Peer(address) }
+        for request in queued { route(request) }
+    }
+
+    // MARK: The loop's pass
+
+    func handle(token: UInt64, events: UInt32) { connections[token]?.handle(events: events) }
+
+    /// Runs the completions of the requests that have failed or timed out.
+    func completeFailed(now: UInt64) {
+        if shared.revision.load(ordering: .acquiring) != revision { follow() }
+        if !resolving.isEmpty { resolving = exchange(&resolving, with: []).filter { !$0.connect() } }
+        if now >= nextTimeout {
+            nextTimeout = .max
+            for connection in Array(connections.values) { connection.expire(now: now) }
+        }
+        if failed.isEmpty { return }
+        for (request, error) in exchange(&failed, with: []) { request.complete(.failure(error)) }
+    }
+
+    /// Writes the requests of this pass, with one system call for each connection.
+    func flush() {
+        if unflushed.isEmpty { return }
+        for connection in unflushed { connection.flush() }
+        unflushed.removeAll(keepingCapacity: true)
+    }
+
+    /// When it needs the next pass at the latest, by the monotonic clock.
+    var nextPass: UInt64 { failed.isEmpty && unflushed.isEmpty ? nextTimeout : 0 }
+
+    // MARK: For the connections
+
+    func fail(_ request: any DialedRequest, _ error: RPCError) { failed.append((request, error)) }
+
+    func planTimeout(at deadline: UInt64) { nextTimeout = min(nextTimeout, deadline) }
+
+    func planFlush(of connection: DialedConnection) { unflushed.append(connection) }
+
+    /// Books how an attempt to connect has ended.
+    /// - Parameter failure: nil = the node was reached.
+    func noteAttempt(of connection: DialedConnection, failure: RPCError?) {
+        guard let peer = peers[connection.node], peer.address == connection.address else { return }
+        let (least, most) = (Self.backoffMilliseconds.lowerBound, Self.backoffMilliseconds.upperBound)
+        // A stranger stays until an operator acts.
+        let wait = failure?.reason == .stranger ? 4 * most : min(least << min(peer.failedAttempts, 8), most)
+        peer.failedAttempts = failure == nil ? 0 : peer.failedAttempts + 1
+        peer.failure = failure.map { ($0, Dialer.now + wait) }
+        shared.noteAttempt(at: connection.node, failure: failure)
+    }
+
+    /// The next requests get a new connection.
+    func stopUsing(_ connection: DialedConnection) {
+        guard let peer = peers[connection.node], let lane = peer.lanes.firstIndex(where: { $0 === connection }) else {
+            return
+        }
+        peer.lanes[lane] = nil
+    }
+
+    func forget(_ connection: DialedConnection) {
+        stopUsing(connection)
+        connections[connection.token] = nil
+    }
+}
