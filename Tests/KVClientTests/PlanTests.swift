@@ -1,8 +1,9 @@
-import KVClient
 import KVCore
 import KVSharding
 import KVWire
 import Testing
+
+@testable import KVClient
 
 /// What must hold for a plan whatever the nodes answer, and in whatever order.
 @Suite struct PlanTests {
@@ -28,16 +29,7 @@ import Testing
 
         init(seed: Int) { random = SeededRandom(seed: UInt64(seed)) }
 
-        var context: CallContext {
-            CallContext(
-                now: now,
-                route: route,
-                random: .system,
-                stamp: { version, isConditional in
-                    Version(time: version.time + 1, writer: isConditional ? 1 : 2)
-                }
-            )
-        }
+        var context: CallContext { CallContext(now: now, route: route, random: .system) }
 
         mutating func chance(_ oneIn: Int) -> Bool { Int.random(in: 0..<oneIn, using: &random) == 0 }
 
@@ -71,6 +63,7 @@ import Testing
                 #expect(!world.open.contains { nodes[$0] == node })
                 world.open.append(nodes.count)
                 nodes.append(node)
+            case .offer: Issue.record("the client does not replicate")
             case .wait(let time, _):
                 #expect(time != nil || !world.open.isEmpty, "it waits for something")
                 if world.chance(5) { world.changeView() }
@@ -85,31 +78,38 @@ import Testing
         Issue.record("the plan does not end")
     }
 
-    /// A stamp is replaced only when it certainly failed; a failure that is not in doubt means that no attempt may have
+    /// A call is replaced only when it certainly failed; a failure that is not in doubt means that no attempt may have
     /// happened.
     @Test(arguments: 0..<1000)
     func writesKeepTheirRules(seed: Int) {
         var world = World(seed: seed)
-        let condition = WriteCondition(isAbsent: world.chance(2))
-        let request = SetRequest(key: [1], value: [], version: Version(time: 1, writer: 2), condition: condition)
-        var plan = WritePlan(request, began: 0, deadline: Self.deadline, attemptMilliseconds: 250)
-        var (version, isInDoubt, count) = (request.version, false, 0)
+        let calls = CallIDs(time: TestWorld(), random: .system)
+        let request = SetRequest(key: [1], value: [])
+        var plan = WritePlan(
+            request,
+            calls: calls,
+            replicates: false,
+            deadline: Self.deadline,
+            attemptMilliseconds: 250
+        )
+        var (call, isInDoubt, isTooOld, count) = (CallID.none, false, true, 0)
         for _ in 0..<10_000 {
             switch plan.next(world.context) {
             case .ask(_, let request):
                 #expect(world.now < Self.deadline)
-                if request.version != version {
-                    #expect(request.version > version && !isInDoubt && world.open.isEmpty)
-                    version = request.version
-                }
+                #expect((request.call != call) == isTooOld)
+                if isTooOld { #expect(request.call.firstOpen == call.number + 1 && !isInDoubt && world.open.isEmpty) }
+                (call, isTooOld) = (request.call, false)
                 world.open.append(count)
                 count += 1
+            case .offer: Issue.record("the client does not replicate")
             case .wait(let time, _):
                 #expect(time != nil || !world.open.isEmpty, "it waits for something")
                 if world.chance(5) { world.changeView() }
                 guard let number = world.ending(until: time) else { continue }
-                let result = answer(&world, version)
+                let result = answer(&world)
                 if case .failure(let error) = result, error.reason == .indeterminate { isInDoubt = true }
+                if case .failure(let error) = result, error.reason == .tooOld { isTooOld = true }
                 plan.ended(number, result, world.context)
             case .end(.success): return
             case .end(.failure(let failure)):
@@ -120,12 +120,10 @@ import Testing
         Issue.record("the plan does not end")
     }
 
-    private func answer(_ world: inout World, _ version: Version) -> Result<MutationResponse, RPCError> {
-        let newer = Version(time: version.time + UInt64.random(in: 0...2, using: &world.random), writer: 3)
+    private func answer(_ world: inout World) -> Result<MutationResponse, RPCError> {
         switch Int.random(in: 0..<10, using: &world.random) {
         case 0: return .success(MutationResponse())
-        case 1...3: return .success(MutationResponse(current: newer))
-        case 4: return .success(MutationResponse(current: newer, isConditionFailed: true))
+        case 1, 2: return .failure(RPCError(.failedPrecondition, "too old", reason: .tooOld))
         default: return .failure(Self.errors.randomElement(using: &world.random)!)
         }
     }

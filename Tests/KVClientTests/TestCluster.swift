@@ -13,14 +13,17 @@ struct TestCluster {
     let network: TestNetwork
     let client: TestClient
 
-    init(_ members: [String], balancer: any Balancer = InOrder(), isPrompt: Bool = false) throws {
+    init(_ members: [String], balancer: any Balancer = InOrder(), isPrompt: Bool = false, replicatesSets: Bool = false)
+        throws
+    {
         network = TestNetwork(world, isPrompt: isPrompt)
         client = TestClient(
             map: try Self.map(members),
             sender: network,
             time: world,
             balancer: balancer,
-            random: .greatest
+            random: .greatest,
+            replicatesSets: replicatesSets
         )
     }
 
@@ -75,14 +78,7 @@ struct TestCluster {
     }
 
     /// Puts a value in place without the client.
-    /// - Parameter ahead: of the wall clock, in milliseconds.
-    @discardableResult
-    func store(_ value: String, ahead: Int64 = -1, isConditional: Bool = false) -> Version {
-        let milliseconds = UInt64(Int64(world.wallMilliseconds) + ahead)
-        let version = Version(milliseconds: milliseconds, writer: isConditional ? 1 : 2)
-        network.store(TestNetwork.Record(version: version, value: Array(value.utf8)), "k")
-        return version
-    }
+    func store(_ value: String) { network.store(Array(value.utf8), "k") }
 }
 
 /// A call that was begun.

@@ -45,6 +45,12 @@ final class TestNetwork: ClusterSender {
         /// The view that a node knows; without one it serves whatever it is asked.
         var views: [String: View] = [:]
         var map: GetShardMapResponse?
+        /// The answers of the executed calls, by their numbers.
+        var calls: [UInt64: MutationResponse] = [:]
+        var newestVersion = Version.none
+        /// Calls that began at this time or before are too old.
+        var floor: UInt64 = 0
+        var forwards = true
     }
 
     private let state = Mutex(State())
@@ -60,6 +66,9 @@ final class TestNetwork: ClusterSender {
     /// All requests but those for a view.
     var arrivals: [Arrival] { state.withLock { $0.arrivals.filter { !$0.isGetView } } }
     var sets: [SetRequest] { arrivals.compactMap(\.set) }
+    var offers: [Arrival] { arrivals.filter { $0.request is ReplicateSetRequest } }
+    /// How many writes took effect.
+    var writeCount: Int { Int(state.withLock { $0.newestVersion.rawValue }) }
     var viewQuestions: [Arrival] { state.withLock { $0.arrivals.filter(\.isGetView) } }
     /// The nodes whose requests were cancelled.
     var cancelled: [String] { state.withLock { $0.cancelled } }
@@ -80,7 +89,17 @@ final class TestNetwork: ClusterSender {
     }
 
     func record(_ key: String) -> Record? { state.withLock { $0.records[Array(key.utf8)] } }
-    func store(_ record: Record, _ key: String) { state.withLock { $0.records[Array(key.utf8)] = record } }
+
+    /// Puts a value in place without a call.
+    func store(_ value: [UInt8], _ key: String) {
+        _ = execute(SetRequest(key: Array(key.utf8), value: value))
+    }
+
+    /// The members cannot reach the primary either.
+    func refuseToForward() { state.withLock { $0.forwards = false } }
+
+    /// The shard forgets all calls, and takes only those that began after `floor`.
+    func forgetCalls(floor: UInt64) { state.withLock { ($0.calls, $0.floor) = ([:], floor) } }
 
     func follow(_ map: ShardMap) {}
     func learn(_ member: View.Member) {}
@@ -185,7 +204,18 @@ final class TestNetwork: ClusterSender {
             )
         case let request as any MutationRequest:
             if let refusal = refusal(of: request.view, at: node) { return .failure(refusal) }
+            let floor = state.withLock { $0.floor }
+            guard request.call.began > floor else {
+                var error = RPCError(.failedPrecondition, "the call is too old", reason: .tooOld)
+                error.callFloorMilliseconds = floor
+                return .failure(error)
+            }
             response = execute(request)
+        case let request as ReplicateSetRequest:
+            let view = state.withLock { $0.views[node] }
+            let isTaken = view?.number == request.set.view
+            if isTaken, view?.members.first?.node == node { _ = execute(request.set) }
+            response = ReplicateSetResponse(isTaken: isTaken)
         case let request as GetViewRequest:
             response = state.withLock { $0.views[node] } ?? View(shard: request.shard, number: 0, members: [])
         case is GetShardMapRequest:
@@ -197,23 +227,29 @@ final class TestNetwork: ClusterSender {
     }
 
     private func refusal(of number: UInt64, at node: String) -> RPCError? {
-        guard number != View.Number.none, let view = state.withLock({ $0.views[node] }) else { return nil }
-        if view.number == number, view.members.first?.node == node { return nil }
+        if number == View.Number.none { return state.withLock { $0.forwards } ? nil : notReady }
+        guard let view = state.withLock({ $0.views[node] }) else { return nil }
+        if view.members.first?.node == node { return nil }
         return RPCError(.aborted, "another view", reason: .wrongView, view: view)
     }
 
     private func execute(_ request: any MutationRequest) -> MutationResponse {
         state.withLock { state in
             let present = state.records[request.key]
-            if let present, present.version == request.version { return MutationResponse() }
+            if let known = state.calls[request.call.number] { return known }
             let condition = request.condition
             let isHeld =
                 condition.isAbsent
                 ? present?.value == nil : condition.version.isNone || present?.version == condition.version
-            if !isHeld { return MutationResponse(current: present?.version ?? .none, isConditionFailed: true) }
-            if let present, present.version > request.version { return MutationResponse(current: present.version) }
-            state.records[request.key] = Record(version: request.version, value: (request as? SetRequest)?.value)
-            return MutationResponse()
+            var response = MutationResponse(isConditionFailed: true, version: present?.version ?? .none)
+            if isHeld {
+                let set = request as? SetRequest
+                state.newestVersion.rawValue += 1
+                state.records[request.key] = Record(version: state.newestVersion, value: set?.value)
+                response = MutationResponse(version: set?.withVersion == true ? state.newestVersion : .none)
+            }
+            if !request.call.isNone { state.calls[request.call.number] = response }
+            return response
         }
     }
 }

@@ -24,8 +24,6 @@ final class TestWorld: ClientTime {
     var monotonicMicroseconds: UInt64 { state.withLock { $0.now } }
     var wallMilliseconds: UInt64 { state.withLock { $0.now / 1000 + $0.wallOffset } }
 
-    func setWall(_ milliseconds: UInt64) { state.withLock { $0.wallOffset = milliseconds - $0.now / 1000 } }
-
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) -> @Sendable () -> Void {
         after(microseconds: milliseconds * 1000, body)
     }

@@ -1,9 +1,10 @@
-import KVClient
 import KVCore
 import KVWire
 import Testing
 
-/// A write goes to the primary of its shard's newest view, with one stamp for as long as that may have been taken (R4).
+@testable import KVClient
+
+/// A write goes to the primary of its shard's newest view, with one call id until it is answered (S5).
 @Suite struct WriteTests {
     private let seven = View(7, "n1", "n2", "n3")
     private let eight = View(8, "n2", "n3")
@@ -12,6 +13,7 @@ import Testing
     private func cluster() throws -> TestCluster {
         let cluster = try TestCluster(["n1", "n2", "n3"])
         cluster.network.tell(seven, to: "n1", "n2", "n3")
+        cluster.client.learn(seven)
         try cluster.set("first")
         return cluster
     }
@@ -23,7 +25,7 @@ import Testing
         try cluster.set("v")
         #expect(cluster.network.arrivals.map(\.node) == ["n2", "n1"])
         #expect(cluster.network.sets.map(\.view) == [View.Number.unknown, 7])
-        #expect(Set(cluster.network.sets.map(\.version)).count == 1, "the stamp stays")
+        #expect(Set(cluster.network.sets.map(\.call)).count == 1, "the id stays")
         #expect(cluster.now == start, "a redirect is not waited for")
         try cluster.set("w")
         #expect(cluster.network.sets.last?.view == 7)
@@ -36,66 +38,156 @@ import Testing
         #expect(try cluster.get() == nil)
     }
 
-    @Test func negativeTTLAndEmptyKeyAreRefusedHere() throws {
+    @Test func anEmptyKeyIsRefusedHere() throws {
         let cluster = try TestCluster(["n1"])
-        for request in [SetRequest(key: [1], value: [], ttlMilliseconds: -1), SetRequest(key: [], value: [])] {
-            let failure = #expect(throws: CallFailure.self) { try cluster.write(request) }
-            #expect(failure?.code == .invalidArgument)
-        }
+        let failure = #expect(throws: CallFailure.self) { try cluster.write(SetRequest(key: [], value: [])) }
+        #expect(failure?.code == .invalidArgument)
         #expect(cluster.network.arrivals.isEmpty)
     }
 
-    /// The value lives no longer because it was sent again.
-    @Test func theTimeToLiveIsWhatIsLeftWhenAnAttemptLeaves() throws {
+    @Test func everyAttemptIsTheSameCall() throws {
         let cluster = try cluster()
-        cluster.network.script("n1", .cut, .cut, .serve)
-        let (start, wall) = (cluster.now, cluster.world.wallMilliseconds)
+        cluster.network.script("n1", .fail(notReady), .fail(overloaded), .serve)
+        let wall = cluster.world.wallMilliseconds
         try cluster.write(SetRequest(key: Array("k".utf8), value: [], ttlMilliseconds: 25))
-        let sets = cluster.network.arrivals.suffix(3)
-        #expect(sets.map { $0.set!.ttlMilliseconds } == [25, 15, 1], "never 0, which would be for ever")
-        #expect(sets.map { $0.time - start } == [0, 10, 30])
-        #expect(sets.allSatisfy { $0.set!.expiresAt == wall + 25 })
+        let sets = cluster.network.sets.dropFirst()
+        #expect(sets.map(\.ttlMilliseconds) == [25, 25, 25])
+        #expect(sets.allSatisfy { $0.call == CallID(client: .max, number: 2, firstOpen: 2, began: wall) })
     }
+
+    /// The shard keeps the results from `firstOpen` on, so a call that stayed open would fill its memory.
+    @Test func aCallIsOpenUntilItEndsInAnyWay() throws {
+        let cluster = try cluster()
+        cluster.network.script("n1", .hang, .hang, .fail(RPCError(.invalidArgument, "too large")), .serve)
+        let (cancelled, late) = (cluster.startSet("a"), cluster.startSet("b", timeout: 10))
+        #expect(throws: CallFailure.self) { try cluster.set("c") }
+        #expect(throws: CallFailure.self) { try cluster.end(of: late) }
+        try cluster.set("d")
+        cancelled.cancel()
+        try cluster.set("e")
+        #expect(cluster.network.sets.map(\.call.number) == [1, 2, 3, 4, 5, 6])
+        #expect(cluster.network.sets.map(\.call.firstOpen) == [1, 2, 2, 2, 2, 6])
+    }
+
+    /// The first attempt changed what the condition looks at, and its answer was lost.
+    @Test func aRepeatedCallGetsItsFirstAnswer() throws {
+        let cluster = try cluster()
+        cluster.network.script("n1", .serveAndCut, .serve)
+        let request = SetRequest(key: [1], value: [], condition: WriteCondition(isAbsent: true), withVersion: true)
+        #expect(try cluster.write(request) == .written(Version(rawValue: 2)))
+        cluster.network.script("n1", .serveAndCut, .serve)
+        #expect(try cluster.write(request) == .conditionFailed(current: Version(rawValue: 2)))
+    }
+
+    // MARK: A call is too old
+
+    @Test func aCallWhoseOnlyCopyIsTooOldBeginsAnew() throws {
+        let cluster = try cluster()
+        let floor = cluster.world.wallMilliseconds + 10_000
+        cluster.network.forgetCalls(floor: floor)
+        try cluster.set("v")
+        try cluster.set("w")
+        let calls = cluster.network.sets.dropFirst().map(\.call)
+        #expect(calls.map(\.number) == [2, 3, 4] && calls.map(\.firstOpen) == [2, 3, 4])
+        #expect(calls.map { $0.began > floor } == [false, true, true])
+    }
+
+    /// The call is executed, its answer is lost, and the shard forgets it.
+    private func forgottenWrite(_ cluster: TestCluster) -> Result<WriteOutcome, any Error> {
+        cluster.network.script("n1", .serveAndCut, .serve)
+        let write = cluster.startSet("v")
+        cluster.world.run { cluster.network.writeCount == 2 }
+        cluster.network.forgetCalls(floor: cluster.world.wallMilliseconds + 10_000)
+        return Result { try cluster.end(of: write) }
+    }
+
+    @Test func aCallInDoubtThatIsTooOldStaysInDoubt() throws {
+        let cluster = try cluster()
+        let failure = #expect(throws: CallFailure.self) { try forgottenWrite(cluster).get() }
+        #expect(failure?.code == .unknown && failure?.isIndeterminate == true)
+        #expect(cluster.network.writeCount == 2)
+    }
+
+    #if ABLATIONS
+        @Test func withoutTheOnlyCopyRuleACallTakesEffectTwice() throws {
+            let cluster = try cluster()
+            cluster.client.leaveOut([.onlyCopy])
+            _ = try forgottenWrite(cluster).get()
+            #expect(cluster.network.writeCount == 3)
+        }
+    #endif
 
     // MARK: The primary does not answer
 
-    /// The server recognises the stamp, so that nothing happens twice.
-    @Test func aWriteWhoseConnectionIsLostIsSentAgainWithItsStamp() throws {
+    /// The server recognises the call, so that nothing happens twice.
+    @Test func aWriteWhoseConnectionIsLostIsSentAgainWithItsID() throws {
         let cluster = try cluster()
         cluster.network.script("n1", .serveAndCut, .serve)
         try cluster.set("v")
-        #expect(Set(cluster.network.sets.suffix(2).map(\.version)).count == 1)
+        #expect(Set(cluster.network.sets.suffix(2).map(\.call)).count == 1)
         #expect(try cluster.get() == "v")
+        #expect(cluster.network.writeCount == 2)
+    }
+
+    /// Only this client cannot reach n1, so no newer view will come.
+    @Test(arguments: [(TestNetwork.Behaviour.hang, 250), (.fail(refused), 0)])
+    func aWriteGoesThroughAnotherMember(behaviour: TestNetwork.Behaviour, wait: Int) throws {
+        let cluster = try cluster()
+        cluster.network.script("n1", behaviour)
+        let start = cluster.now
+        try cluster.set("v")
+        #expect(cluster.now == start + UInt64(wait))
+        #expect(cluster.network.arrivals.suffix(2).map(\.node) == ["n1", "n2"])
+        #expect(cluster.network.sets.suffix(2).map(\.view) == [7, View.Number.none])
+        #expect(Set(cluster.network.sets.suffix(2).map(\.call)).count == 1)
+        try cluster.set("w")
+        #expect(cluster.now == start + UInt64(wait + wait / 10), "the client knows that n1 is silent")
+    }
+
+    @Test func aMemberThatDoesNotForwardIsPassedOver() throws {
+        let cluster = try cluster()
+        for behaviour in [.hang, .fail(notReady)] as [TestNetwork.Behaviour] {
+            cluster.network.script("n1", .hang)
+            cluster.network.script("n2", behaviour)
+            try cluster.set("v")
+            #expect(cluster.network.arrivals.suffix(3).map(\.node) == ["n1", "n2", "n3"])
+        }
     }
 
     /// n1 hangs. After an attempt's time the others are asked for a newer view, and there is one at 700 ms.
     @Test func aWriteGoesToTheNextPrimaryWhenThereIsOne() throws {
         let cluster = try cluster()
+        cluster.network.refuseToForward()
         cluster.network.script("n1", .hang)
         let start = cluster.now
         let network = cluster.network
         _ = cluster.world.after(milliseconds: 700) { [eight] in network.tell(eight, to: "n2", "n3") }
         try cluster.set("v")
         #expect((start + 700...start + 860).contains(cluster.now))
-        #expect(cluster.network.arrivals.suffix(2).map(\.node) == ["n1", "n2"])
-        #expect(cluster.network.sets.suffix(2).map(\.view) == [7, 8])
-        #expect(Set(cluster.network.sets.suffix(2).map(\.version)).count == 1)
+        #expect(cluster.network.arrivals.last?.node == "n2" && cluster.network.sets.last?.view == 8)
+        #expect(Set(cluster.network.sets.dropFirst().map(\.call)).count == 1)
         #expect(cluster.network.viewQuestions.first?.time == start + 250)
         #expect(cluster.network.viewQuestions.allSatisfy { $0.node != "n1" })
     }
 
-    /// n1 is slow, and no other node knows a newer view: the first answer is waited for, and nothing is sent twice.
+    /// n1 is slow, but answers others: the first answer is waited for, and nothing is sent twice.
     @Test func aSlowPrimaryIsWaitedFor() throws {
         let cluster = try cluster()
-        cluster.network.script("n1", .serveLate(900))
+        cluster.network.script("n1", .serveLate(900), .serve)
         let (start, before) = (cluster.now, cluster.network.sets.count)
-        try cluster.set("v")
+        let write = cluster.startSet("v")
+        for _ in 0..<8 {
+            cluster.world.pass(milliseconds: 100)
+            _ = try cluster.get()
+        }
+        _ = try cluster.end(of: write)
         #expect(cluster.now == start + 900)
         #expect(cluster.network.sets.count == before + 1)
     }
 
     @Test func aRefusedConnectionIsLookedAfterAtOnce() throws {
         let cluster = try cluster()
+        cluster.network.refuseToForward()
         cluster.network.script("n1", .fail(refused))
         cluster.network.tell(eight, to: "n2", "n3")
         let start = cluster.now
@@ -107,6 +199,7 @@ import Testing
     /// A hundred callers wait for one shard: their client asks as seldom as for one.
     @Test func callersShareTheSearchForAView() throws {
         let cluster = try cluster()
+        cluster.network.refuseToForward()
         cluster.network.script("n1", .hang)
         let writes = (0..<100).map { _ in cluster.startSet("v") }
         cluster.world.pass(milliseconds: 1000)
@@ -118,32 +211,21 @@ import Testing
         #expect(cluster.network.viewQuestions.count == count, "nobody waits any more")
     }
 
-    /// A lower stamp after a higher one would leave its writer in doubt.
-    @Test func waitingWritesReachTheNextPrimaryInTheOrderOfTheirStamps() throws {
-        let cluster = try cluster()
-        cluster.network.script("n1", .hang)
-        let writes = (0..<20).map { cluster.startSet("\($0)") }
-        cluster.world.pass(milliseconds: 500)
-        cluster.network.tell(eight, to: "n2", "n3")
-        for write in writes { #expect(throws: Never.self) { try cluster.end(of: write) } }
-        let versions = cluster.network.arrivals(at: "n2").map { $0.set!.version }
-        #expect(versions.count == 20 && versions == versions.sorted())
-        #expect(try cluster.get() == "19")
-    }
-
     @Test func aWriteWithoutAnAnswerIsInDoubt() throws {
         let cluster = try cluster()
+        cluster.network.refuseToForward()
         cluster.network.script("n1", .hang)
         let start = cluster.now
         let failure = #expect(throws: CallFailure.self) { try cluster.set("v") }
         #expect(cluster.now == start + 3000)
         #expect(failure?.code == .unknown)
         #expect(failure?.isIndeterminate == true)
-        #expect(failure?.replicas.map(\.node) == ["n1"])
+        #expect(failure?.replicas.last?.node == "n1")
     }
 
     @Test func aWriteThatNeverLeftHasFailed() throws {
         let cluster = try cluster()
+        cluster.network.refuseToForward()
         cluster.network.script("n1", .fail(refused))
         let failure = #expect(throws: CallFailure.self) { try cluster.set("v") }
         #expect(failure?.code == .unavailable)
@@ -152,6 +234,7 @@ import Testing
 
     @Test func aCancelledWriteSaysWhetherItMayHaveHappened() throws {
         let cluster = try cluster()
+        cluster.network.refuseToForward()
         for (behaviour, isInDoubt) in [(.hang, true), (.fail(refused), false)] as [(TestNetwork.Behaviour, Bool)] {
             cluster.network.script("n1", behaviour)
             let write = cluster.startSet("v")
@@ -175,6 +258,7 @@ import Testing
 
     @Test func aFullServerIsAFinalAnswer() throws {
         let cluster = try cluster()
+        cluster.network.refuseToForward()
         let full = RPCError(.resourceExhausted, "full", reason: .memoryFull)
         cluster.network.script("n1", .fail(full))
         let failure = #expect(throws: CallFailure.self) { try cluster.set("v") }
@@ -183,6 +267,14 @@ import Testing
         cluster.network.script("n1", .serveAndCut, .fail(full))
         let doubt = #expect(throws: CallFailure.self) { try cluster.set("v") }
         #expect(doubt?.isIndeterminate == true, "the first attempt may have found room")
+    }
+
+    /// For example, it was written, but a disk failed.
+    @Test func unknownIsAFinalAnswer() throws {
+        let cluster = try cluster()
+        cluster.network.script("n1", .fail(RPCError(.unknown, "a disk fails", reason: .indeterminate)), .serve)
+        let failure = #expect(throws: CallFailure.self) { try cluster.set("v") }
+        #expect(failure?.code == .unknown && failure?.isIndeterminate == true)
     }
 
     /// All nodes answer that they are overloaded: at most a tenth more is sent than was asked for.
@@ -207,6 +299,7 @@ import Testing
     /// A thousand writes were on their way when their primary died: none fails for want of a budget.
     @Test func whatFollowsADeadPrimaryNeedsNoBudget() throws {
         let cluster = try cluster()
+        cluster.network.refuseToForward()
         cluster.network.script("n1", .cut)
         let writes = (0..<1000).map { _ in cluster.startSet("v") }
         cluster.world.pass(milliseconds: 300)
@@ -219,14 +312,27 @@ import Testing
     @Test func tasksWriteTheSame() async throws {
         let cluster = try TestCluster(["n1", "n2"], isPrompt: true)
         cluster.network.tell(seven, to: "n1", "n2")
-        let ahead = cluster.store("other", ahead: 60_000)
-        let request = SetRequest(key: Array("k".utf8), value: Array("v".utf8))
-        guard case .written(let version) = try await cluster.client.write(request, timeoutMilliseconds: 1000) else {
-            Issue.record("it has no condition")
-            return
+        cluster.network.forgetCalls(floor: cluster.world.wallMilliseconds)
+        let request = SetRequest(key: Array("k".utf8), value: Array("v".utf8), withVersion: true)
+        for number in 1...3 as ClosedRange<UInt64> {
+            let outcome = try await cluster.client.write(request, timeoutMilliseconds: 1000)
+            #expect(outcome == .written(Version(rawValue: number)))
         }
-        #expect(version > ahead)
-        #expect(cluster.network.record("k")?.version == version)
-        #expect(cluster.network.sets.map(\.view) == [View.Number.unknown, 7, 7])
+        #expect(cluster.network.sets.map(\.call.firstOpen) == [1, 2, 3, 4], "the first call was too old")
+    }
+
+    /// The task's first request leaves before anything looks at the cancellation.
+    @Test func aCancelledTaskSaysThatItsWriteMayHaveHappened() async throws {
+        let cluster = try TestCluster(["n1"], isPrompt: true)
+        cluster.network.script("n1", .hang, .serve)
+        let request = SetRequest(key: [1], value: [])
+        let write = Task {
+            withUnsafeCurrentTask { $0?.cancel() }
+            return try await cluster.client.write(request, timeoutMilliseconds: 1000)
+        }
+        let failure = await #expect(throws: CallFailure.self) { try await write.value }
+        #expect(failure?.code == .cancelled && failure?.isIndeterminate == true)
+        _ = try await cluster.client.write(request, timeoutMilliseconds: 1000)
+        #expect(cluster.network.sets.map(\.call.firstOpen) == [1, 2])
     }
 }

@@ -24,13 +24,9 @@ import Testing
         #expect(try parse(StressCommand.self, "stress", "--ttl", "none").ttl == TimeToLive(nil))
     }
 
-    @Test func levelsAreWords() throws {
-        #expect(try parse(SetCommand.self, "set", "k", "v", "--write-level", "quorum").level.writeLevel == .quorum)
-        #expect(try parse(DeleteCommand.self, "delete", "k", "--write-level", "one").level.writeLevel == .one)
-        #expect(try parse(GetCommand.self, "get", "k", "--read-level", "quorum").level.readLevel == .quorum)
-        let stress = try parse(StressCommand.self, "stress", "--read-level", "one", "--write-level", "all")
-        #expect(stress.readLevel.readLevel == .one && stress.writeLevel.writeLevel == .all)
-        #expect(try parse(GetCommand.self, "get", "k").level.readLevel == nil)
+    @Test func aVersionIsAnInteger() throws {
+        #expect(try parse(SetCommand.self, "set", "k", "v", "--if-version", "7").ifVersion == 7)
+        #expect(try parse(DeleteCommand.self, "delete", "k", "--if-version", "\(UInt64.max)").ifVersion == .max)
     }
 
     @Test func aTerminatorProtectsKeysAndValues() throws {
@@ -47,9 +43,9 @@ import Testing
         ["get", "k", "--timeout", "5"], ["get", "k", "--timeout", "0"], ["contents", "x"],
         ["status", "--wait-ready", "x"],
         ["stress", "--get-qps", "-1"], ["stress", "--get-qps", "0", "--set-qps", "0"], ["stress", "--num-keys", "0"],
-        ["stress", "--ttl", "2"], ["unknown"], ["get", "k", "--read-level", "some"],
-        ["set", "k", "v", "--if-absent", "--if-version", String(repeating: "0", count: 32)],
-        ["set", "k", "v", "--if-version", "7"], ["get", "k", "--shardmap", "f", "--nodes", "h:1"],
+        ["stress", "--ttl", "2"], ["unknown"], ["set", "k", "v", "--replicate", "--if-absent"],
+        ["set", "k", "v", "--if-absent", "--if-version", "7"],
+        ["set", "k", "v", "--if-version", "x"], ["get", "k", "--shardmap", "f", "--nodes", "h:1"],
     ])
     func refuses(words: [String]) {
         #expect(throws: (any Error).self) { try RootCommand.parseAsRoot(words) }

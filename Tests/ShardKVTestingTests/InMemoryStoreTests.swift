@@ -3,15 +3,16 @@ import ShardKV
 import ShardKVTesting
 import Testing
 
-/// The double behaves as a cluster does; and all calls that are made of the four basic ones, for every store.
+/// The double behaves as a cluster does; and all calls that are made of the basic ones, for every store.
 @Suite struct InMemoryStoreTests {
     private let store = InMemoryStore()
 
     @Test func setsGetsAndDeletes() async throws {
         #expect(try await store.get("k") == nil)
-        let first = try await store.set("k", "v")
+        try await store.set("k", "v")
+        let first = try #require(try await store.getEntry("k")).version
         #expect(try await store.get("k", as: String.self) == "v")
-        let second = try await store.set("k", [7] as [UInt8])
+        let second = try #require(try await store.set(Array("k".utf8), [7], options: WriteOptions()))
         #expect(second > first)
         #expect(try await store.getEntry("k") == Entry(value: [7], version: second))
         #expect(store.count == 1)
@@ -85,16 +86,6 @@ import Testing
         #expect(try found.map { try $0.get() } == [Array("1".utf8), nil])
         for result in await store.deleteMany(["a", "b"]) { try result.get() }
         #expect(store.count == 0)
-    }
-
-    @Test func versionsAreTextThatSorts() async throws {
-        var texts: [String] = []
-        for _ in 0..<300 { texts.append(try await store.set("k", "v").description) }
-        #expect(texts == texts.sorted() && Set(texts).count == 300)
-        for text in texts { #expect(Entry.Version(text)?.description == text) }
-        for text in ["", "1", texts[0].uppercased() + "A", "+" + texts[0].dropFirst(), texts[0] + "0"] {
-            #expect(Entry.Version(text) == nil, "\(text)")
-        }
     }
 
     // MARK: The example of docs/client.md

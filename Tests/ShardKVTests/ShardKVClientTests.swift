@@ -76,29 +76,15 @@ import Testing
         try await node.stop()
     }
 
-    /// The deadline of a counter is that of its first count, to the millisecond.
-    @Test func aCounterKeepsItsDeadline() async throws {
+    /// The node's clock stands still, so only the client takes time off.
+    @Test func aCounterKeepsWhatIsLeftOfItsTimeToLive() async throws {
         let node = try await TestNode.start("n1")
         let client = try client(map([node]))
-        try await client.increment("k", ttl: .seconds(60))
-        let deadline = try #require(node.record("k")).expiresAt
-        for _ in 0..<10 { try await client.increment("k", ttl: .seconds(60)) }
-        #expect(try #require(node.record("k")).expiresAt == deadline)
-        await client.close()
-        try await node.stop()
-    }
-
-    /// Levels of earlier releases are accepted.
-    @available(*, deprecated)
-    @Test func levelsHaveNoEffect() async throws {
-        let node = try await TestNode.start("n1")
-        var configuration = ShardKVClient.Configuration(shardMap: .json(Array(try map([node]).utf8)))
-        configuration.writeLevel = .quorum
-        configuration.readLevel = .quorum
-        let client = try ShardKVClient(configuration: configuration)
-        try await client.set("k", "v", level: .one)
-        #expect(try await client.get("k", level: .quorum) == Array("v".utf8))
-        try await client.delete("k", level: .all)
+        try await client.increment("k", ttl: .seconds(3600))
+        while try #require(node.record("k")).ttlMilliseconds == 3_600_000 {
+            try await client.increment("k", ttl: .seconds(7200))
+        }
+        #expect((1..<3_600_000).contains(try #require(node.record("k")).ttlMilliseconds))
         await client.close()
         try await node.stop()
     }
@@ -169,7 +155,7 @@ import Testing
         let nodes = [first, try await TestNode.start("n2", with: first)]
         let client = try client(map(nodes))
         let replica = try client.replica("n2")
-        let version = try await replica.set("k", "v")
+        let version = try #require(try await replica.setIfAbsent("k", "v"))
         #expect(try await replica.getEntry("k", staleAllowed: true) == Entry(value: Array("v".utf8), version: version))
         #expect(try await replica.delete("k", ifVersion: version))
         #expect(try await replica.getEntry("k") == nil)
@@ -242,6 +228,8 @@ import Testing
             { try await client.delete("") },
             { try await client.set("k", "v", ttl: .milliseconds(-1)) },
             { try await client.set("k", "v", ttl: .zero) },
+            { _ = try await client.set("k", "v", ifVersion: 0) },
+            { _ = try await client.delete("k", ifVersion: 0) },
         ] {
             let error = await #expect(throws: ShardKVError.self) { try await call() }
             #expect(error?.code == .invalidArgument)
@@ -299,10 +287,9 @@ import Testing
             try await client.set("k", "v", ttl: ttl)
             let record = try #require(node.record("k"))
             #expect(record.ttlMilliseconds == milliseconds)
-            #expect(record.expiresAt > UInt64(milliseconds))
         }
         try await client.set("k", "v", ttl: .seconds(Int64.max))
-        #expect(try #require(node.record("k")).expiresAt > UInt64(Int64.max))
+        #expect(try #require(node.record("k")).ttlMilliseconds == .max)
         await client.close()
         try await node.stop()
     }

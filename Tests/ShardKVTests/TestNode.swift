@@ -9,11 +9,10 @@ import Synchronization
 /// server.
 final class TestNode: Sendable {
     struct Record: Sendable {
-        var version: Version
+        var version = Version.none
         /// Nil = a tombstone.
         var value: [UInt8]?
         var ttlMilliseconds: Int64
-        var expiresAt: UInt64
     }
 
     let name: String
@@ -72,13 +71,12 @@ final class TestNode: Sendable {
                 if condition.isAbsent && present?.value != nil
                     || !condition.version.isNone && present?.version != condition.version
                 {
-                    return MutationResponse(current: present?.version ?? .none, isConditionFailed: true)
+                    return MutationResponse(isConditionFailed: true, version: present?.version ?? .none)
                 }
                 var record = record
-                if record.version.isNone { record.version = Version(time: (present?.version.time ?? 0) + 1, writer: 2) }
-                if let present, present.version > record.version { return MutationResponse(current: present.version) }
+                record.version.rawValue = (present?.version.rawValue ?? 0) + 1
                 records[request.key] = record
-                return MutationResponse(version: record.version)
+                return MutationResponse(version: (request as? SetRequest)?.withVersion == true ? record.version : .none)
             }
         }
     }
@@ -144,21 +142,15 @@ final class TestNode: Sendable {
                     value: record?.value ?? [],
                     wasFound: record?.value != nil,
                     ttlMillisecondsRemaining: record?.ttlMilliseconds ?? 0,
-                    version: record?.version ?? .none,
-                    expiresAt: record?.expiresAt ?? 0
+                    version: record?.version ?? .none
                 ).encoded()
             case .set:
                 let request = try! SetRequest(decoding: payload)
-                let record = Record(
-                    version: request.version,
-                    value: request.value,
-                    ttlMilliseconds: request.ttlMilliseconds,
-                    expiresAt: request.expiresAt
-                )
+                let record = Record(value: request.value, ttlMilliseconds: request.ttlMilliseconds)
                 return records.contents.merge(record, request).encoded()
             case .delete:
                 let request = try! DeleteRequest(decoding: payload)
-                let record = Record(version: request.version, ttlMilliseconds: 0, expiresAt: 0)
+                let record = Record(ttlMilliseconds: 0)
                 return records.contents.merge(record, request).encoded()
             default: return View(shard: 1, number: 0, members: []).encoded()
             }

@@ -320,7 +320,7 @@ import Testing
             guard header.type == FrameType.request.rawValue else { return }
             let request = try! SetRequest(decoding: payload)
             let sum = request.value.reduce(UInt64(request.value.count)) { $0 &* 31 &+ UInt64($1) }
-            peer.answer(header, MutationResponse(current: Version(time: sum, writer: 1)))
+            peer.answer(header, MutationResponse(version: Version(rawValue: sum)))
         }
         let connections = connect(server)
         try await withThrowingTaskGroup(of: Void.self) { group in
@@ -331,7 +331,7 @@ import Testing
                     let sum = value.reduce(UInt64(count)) { $0 &* 31 &+ UInt64($1) }
                     let request = SetRequest(key: [1], value: value)
                     let answer = try await connections.send(request, to: "n1", timeoutMilliseconds: 30_000)
-                    #expect(answer.current.time == sum)
+                    #expect(answer.version.rawValue == sum)
                 }
             }
             try await group.waitForAll()
