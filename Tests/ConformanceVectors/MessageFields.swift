@@ -57,10 +57,6 @@ package struct MessageFields: Decodable, Sendable {
         list(name) { if case .text(let text) = $0 { text } else { nil } }
     }
 
-    package func numbers(_ name: String) -> [Int] {
-        list(name) { if case .number(let number) = $0 { Int(number) } else { nil } }
-    }
-
     private func list<Element>(_ name: String, _ transform: (Value) -> Element?) -> [Element] {
         if case .list(let list) = values[name] { list.compactMap(transform) } else { [] }
     }

@@ -85,11 +85,12 @@ struct ConformanceTests {
         #expect("\(error.reason)" == vector.reason, comment)
         #expect(error.message == fields.text("message"), comment)
         #expect(error.serverTimeMilliseconds == fields.number("server_time_ms"), comment)
+        #expect(error.callFloorMilliseconds == fields.number("call_floor_ms"), comment)
         #expect(error.view == fields.message("view").map(VectorMessages.view), comment)
         guard vector.frame == "RESPONSE" else { return }
         #expect(error.retryAfterMilliseconds == vector.retryAfterMs, comment)
         let output = OutputBuffer(capacity: 16)
-        let writer = ResponseWriter()
+        let writer = ResponseFrames()
         writer.load = try #require(vector.load, comment)
         writer.error(frame.header.requestID, error, to: output)
         #expect(Array(output.bytes) == frame.bytes, comment)

@@ -41,7 +41,7 @@ struct FrameHeaderTests {
     }
 
     @Test func prefaceIsSevenLettersAndTheVersion() {
-        #expect(Preface.bytes == [0x53, 0x68, 0x61, 0x72, 0x64, 0x4B, 0x56, 1])
+        #expect(Preface.bytes == [0x53, 0x68, 0x61, 0x72, 0x64, 0x4B, 0x56, 2])
     }
 
     @Test func frameTypesHaveTheirDocumentedNumbers() {
@@ -66,10 +66,11 @@ struct FrameHeaderTests {
                     reason: reason,
                     retryAfterMilliseconds: 65535,
                     serverTimeMilliseconds: 1_700_000_000_000,
-                    view: reason == .none ? nil : view
+                    view: reason == .none ? nil : view,
+                    callFloorMilliseconds: reason == .tooOld ? .max : 0
                 )
                 let output = OutputBuffer(capacity: 16)
-                let writer = ResponseWriter()
+                let writer = ResponseFrames()
                 writer.load = 513
                 writer.error(77, error, to: output)
                 let frame = try #require(try Frame.all(in: Array(output.bytes)).first)
@@ -80,7 +81,7 @@ struct FrameHeaderTests {
             }
         }
         #expect(StatusCode.allCases.map(\.rawValue) == Array(0...16))
-        #expect(Reason.allCases.map(\.rawValue) == [0, 1, 2, 5, 6, 8, 9, 10, 11, 12, 13, 14])
+        #expect(Reason.allCases.map(\.rawValue) == [0, 1, 2, 3, 5, 6, 8, 9, 10, 11, 12, 13, 14])
     }
 
     @Test func statusOfALaterVersionIsUnknown() {
@@ -98,12 +99,13 @@ struct MethodTests {
             (.getShardContents, "kv.Kv.GetShardContents"), (.getStatus, "kv.Kv.GetStatus"),
             (.getShardMap, "kv.Kv.GetShardMap"),
             (.getView, "kv.Kv.GetView"), (.recover, "kv.Kv.Recover"), (.authenticate, "kv.Kv.Authenticate"),
+            (.replicateSet, "kv.Kv.ReplicateSet"), (.raiseVersions, "kv.Kv.RaiseVersions"),
             (.introduce, "kv.Peer.Introduce"), (.heartbeat, "kv.Peer.Heartbeat"), (.store, "kv.Peer.Store"),
-            (.resolve, "kv.Peer.Resolve"), (.gather, "kv.Peer.Gather"), (.copy, "kv.Peer.Copy"),
+            (.gather, "kv.Peer.Gather"), (.passOn, "kv.Peer.PassOn"),
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))
-        let numbers = Array(0...8) + Array(0x100...0x105) as [UInt16]
+        let numbers = Array(0...10) + Array(0x100...0x104) as [UInt16]
         #expect(Method.all.map(\.method.rawValue) == numbers)
     }
 }

@@ -1,3 +1,4 @@
+import CKeyValueProto
 import KVCore
 import Testing
 
@@ -31,34 +32,37 @@ struct HostileMessageTests {
     }
 
     @Test func nestedEmptyMessagesAreRefusedBeforeTheyTakeMuch() {
-        // Two bytes each, a struct of more than a hundred: a million would take a quarter of a GiB.
-        let flood = [UInt8]((0..<1_000_000).flatMap { _ in [0x0A, 0] as [UInt8] })
+        // Two bytes each, and more than a hundred in memory.
+        let flood = [UInt8]((0..<2_000_000).flatMap { _ in [0x0A, 0] as [UInt8] })
         #expect(throws: RPCError.self) { try GetShardContentsResponse(decoding: flood) }
     }
 
     @Test func manySmallRecordsStillDecode() throws {
-        let record = ShardValue(
-            key: Array("key".utf8),
-            value: [],
-            ttlMillisecondsRemaining: 0,
-            version: Version(time: 1, writer: 1),
-            expiresAt: 0,
-            kind: .live
-        )
+        let record = ShardValue(key: Array("key".utf8), value: [], version: Version(view: 2, count: 1))
         let page = GetShardContentsResponse(values: Array(repeating: record, count: 30_000))
         #expect(try GetShardContentsResponse(decoding: page.encoded()) == page)
     }
 
-    @Test func arenaGivesBackWhatOnlyOneBatchNeeded() {
-        let arena = Arena(capacity: 1024)
-        arena.reset(capacity: 1 << 20)
-        #expect(arena.allocate(UInt8.self, count: 1 << 20) != nil)
-        #expect(arena.allocate(UInt8.self, count: 1) == nil)
-        #expect(arena.isOverflown)
-        arena.reset()
-        #expect(!arena.isOverflown)
-        #expect(arena.isEmpty)
-        #expect(arena.allocate(UInt8.self, count: 1024) != nil)
-        #expect(arena.allocate(UInt8.self, count: 1) == nil)
+    @Test func aRequestThatFindsTheArenaFullFitsInTheNextBatch() {
+        let decoder = RequestDecoder()
+        for size in [200_000, 20 << 20, 200_000] {
+            SetRequest(key: [1], value: .init(repeating: 7, count: size)).encoded().withUnsafeBytes { payload in
+                decoder.reset(firstPayloadBytes: payload.count)
+                #expect(!decoder.isFull && decoder.set(payload)?.pointee.value.view.count == size)
+                // After the large request this shows that its memory went back.
+                let fitting = (0..<10).count { _ in decoder.set(payload) != nil }
+                #expect(fitting < 10 && decoder.isFull)
+            }
+        }
+    }
+
+    @Test func aStoreWithTheViewsOfThousandsOfShardsFits() {
+        let view = HeartbeatResponse.Entry(key: "shard/1000", value: .init(repeating: 32, count: 80), revision: 1)
+        let decoder = RequestDecoder()
+        StoreRequest(runs: [1], now: 1, views: .init(repeating: view, count: 10_000)).encoded().withUnsafeBytes {
+            decoder.reset(firstPayloadBytes: $0.count)
+            let views = decoder.store($0).map { [HeartbeatResponse.Entry]($0.pointee.views, count: $0.pointee.n_views) }
+            #expect(views?.count == 10_000 && views?.last == view)
+        }
     }
 }

@@ -8,14 +8,19 @@ struct MessageTests {
     private static let everyByte = Array(UInt8.min...UInt8.max)
     /// Empty, a lone zero, zeros around text, every byte value, and one past a varint's first byte of length.
     private static let byteStrings: [[UInt8]] = [[], [0], [0, 65, 0], everyByte, .init(repeating: 0xFF, count: 300)]
-    private static let versions = [
-        Version.none, Version(time: 1, writer: 0), Version(time: 0, writer: 1), Version(time: .max, writer: .max),
+    private static let versions = [Version.none, Version(rawValue: 1), Version(rawValue: .max)]
+    private static let calls = [
+        CallID.none, CallID(client: 1, number: 2, firstOpen: 3, began: 4),
+        CallID(client: .max, number: .max, firstOpen: .max, began: .max),
     ]
 
     private func roundTrip<M: Message & Equatable>(_ message: M) throws {
         let bytes = message.encoded()
         #expect(bytes.count <= message.maxEncodedBytes)
         #expect(try M(decoding: bytes) == message)
+        let output = OutputBuffer(capacity: 1)
+        message.append(to: output)
+        #expect(Array(output.bytes) == bytes)
         // A field that this version does not know changes nothing: 2000, as a varint, as 8 bytes, as text.
         for unknown: [UInt8] in [[0x80, 0x7D, 5], [0x81, 0x7D, 1, 2, 3, 4, 5, 6, 7, 8], [0x82, 0x7D, 2, 0, 9]] {
             #expect(try M(decoding: unknown + bytes + unknown) == message)
@@ -24,110 +29,110 @@ struct MessageTests {
 
     @Test(arguments: byteStrings) func get(key: [UInt8]) throws {
         for flags in 0..<8 {
-            let message = GetRequest(
-                key: key,
-                withMetadata: flags & 1 != 0,
-                metadataOnly: flags & 2 != 0,
-                staleAllowed: flags & 4 != 0
+            try roundTrip(
+                GetRequest(
+                    key: key,
+                    withMetadata: flags & 1 != 0,
+                    metadataOnly: flags & 2 != 0,
+                    staleAllowed: flags & 4 != 0,
+                    view: UInt64(flags)
+                )
             )
-            let copy = try GetRequest(decoding: message.encoded())
-            #expect(copy.key == key)
-            #expect(copy.withMetadata == message.withMetadata)
-            #expect(copy.metadataOnly == message.metadataOnly)
-            #expect(copy.staleAllowed == message.staleAllowed)
         }
         for version in Self.versions {
-            for kind in [RecordKind.live, .deleted, .expired] {
-                try roundTrip(
-                    GetResponse(
-                        value: key,
-                        wasFound: kind == .live,
-                        ttlMillisecondsRemaining: .max,
-                        version: version,
-                        expiresAt: .max,
-                        kind: kind
-                    )
-                )
-            }
+            try roundTrip(
+                GetResponse(value: key, wasFound: !version.isNone, ttlMillisecondsRemaining: -1, version: version)
+            )
         }
-        try roundTrip(GetResponse(value: key, wasFound: true))
     }
 
     @Test(arguments: byteStrings) func set(key: [UInt8]) throws {
         for value in Self.byteStrings {
-            for version in Self.versions {
-                for ttl in [Int64.min, -1, 0, 1, .max] {
-                    var message = SetRequest(
+            for (version, call) in zip(Self.versions, Self.calls) {
+                for ttl in [Int64.min, 0, .max] {
+                    let set = SetRequest(
                         key: key,
                         value: value,
                         ttlMilliseconds: ttl,
                         view: 5,
-                        version: version,
-                        expiresAt: .max,
+                        call: call,
+                        durability: ttl == 0 ? .durable : .memory,
                         condition: WriteCondition(isAbsent: ttl < 0, version: version),
-                        withVersion: ttl > 0
+                        withVersion: ttl != 0
                     )
-                    message.durability = ttl == 0 ? .durable : .memory
-                    message.inDoubtMilliseconds = ttl == 0 ? .max : 0
-                    let bytes = message.encoded()
-                    #expect(bytes.count <= message.maxEncodedBytes)
-                    let copy = try SetRequest(decoding: bytes)
-                    #expect(copy.key == key)
-                    #expect(copy.value == value)
-                    #expect(copy.ttlMilliseconds == ttl)
-                    #expect(copy.view == 5)
-                    #expect(copy.version == version)
-                    #expect(copy.expiresAt == .max)
-                    #expect(copy.condition == message.condition)
-                    #expect(copy.withVersion == message.withVersion)
-                    #expect(copy.durability == message.durability)
-                    #expect(copy.inDoubtMilliseconds == message.inDoubtMilliseconds)
+                    try roundTrip(set)
+                    try roundTrip(ReplicateSetRequest(set))
+                    try roundTrip(PassOnRequest(set))
                 }
             }
         }
+        for isTaken in [false, true] { try roundTrip(ReplicateSetResponse(isTaken: isTaken)) }
     }
 
     @Test(arguments: byteStrings) func delete(key: [UInt8]) throws {
-        for version in Self.versions {
-            var message = DeleteRequest(key: key, view: .max, version: version, condition: .init(version: version))
-            message.durability = version.isNone ? .logged : .ofServer
-            let copy = try DeleteRequest(decoding: message.encoded())
-            #expect(copy.key == key)
-            #expect(copy.view == .max)
-            #expect(copy.version == version)
-            #expect(copy.condition == message.condition)
-            #expect(copy.durability == message.durability)
-            try roundTrip(MutationResponse(current: version, isConditionFailed: true, version: version))
-        }
-        #expect(MutationResponse().encoded().isEmpty)
-    }
-
-    @Test func shardContents() throws {
-        for token in Self.byteStrings {
-            let request = GetShardContentsRequest(
-                shard: 8,
-                pageToken: token,
-                maxPageBytes: 1 << 20,
-                withTombstones: true
-            )
-            let copy = try GetShardContentsRequest(decoding: request.encoded())
-            #expect(copy.shard == 8)
-            #expect(copy.pageToken == token)
-            #expect(copy.maxPageBytes == 1 << 20)
-            #expect(copy.withTombstones)
-            let values = Self.byteStrings.map { bytes in
-                ShardValue(
-                    key: bytes,
-                    value: bytes.reversed(),
-                    ttlMillisecondsRemaining: .max,
-                    version: Version(time: .max, writer: 1),
-                    expiresAt: .max,
-                    kind: bytes.isEmpty ? .expired : .live
+        for (version, call) in zip(Self.versions, Self.calls) {
+            for level in DurabilityLevel.allCases {
+                try roundTrip(
+                    DeleteRequest(
+                        key: key,
+                        view: .max,
+                        call: call,
+                        durability: level,
+                        condition: .init(version: version)
+                    )
                 )
             }
-            try roundTrip(GetShardContentsResponse(values: values, nextPageToken: token))
+            for isFailed in [false, true] {
+                try roundTrip(MutationResponse(isConditionFailed: isFailed, version: version))
+            }
         }
-        try roundTrip(GetShardContentsResponse(values: []))
+    }
+
+    @Test func responseFramesHoldTheMessages() throws {
+        let (frames, output, version) = (ResponseFrames(), OutputBuffer(capacity: 1), Version(rawValue: 9))
+        Self.everyByte.withUnsafeBytes {
+            frames.get(1, value: $0, wasFound: true, ttlMillisecondsRemaining: 8, version: version, to: output)
+        }
+        frames.get(2, value: nil, wasFound: false, to: output)
+        frames.mutation(3, isConditionFailed: true, version: version, to: output)
+        frames.response(4, StoreResponse(positions: [1]), to: output)
+        let messages: [any Message] = [
+            GetResponse(value: Self.everyByte, wasFound: true, ttlMillisecondsRemaining: 8, version: version),
+            GetResponse(wasFound: false), MutationResponse(isConditionFailed: true, version: version),
+            StoreResponse(positions: [1]),
+        ]
+        let written = try Frame.all(in: Array(output.bytes))
+        #expect(written.map(\.payload) == messages.map { $0.encoded() })
+        #expect(written.map(\.header.requestID) == [1, 2, 3, 4] && written.map(\.header.auxiliary) == [0, 1, 2, 3])
+    }
+
+    @Test(arguments: byteStrings) func shardContents(token: [UInt8]) throws {
+        let copies = ShardCopy.Part.allCases.map {
+            ShardCopy(part: $0, view: .max, since: Version(rawValue: 3), buckets: token)
+        }
+        for copy in copies + [nil] {
+            try roundTrip(GetShardContentsRequest(shard: 8, pageToken: token, maxPageBytes: 1 << 20, copy: copy))
+        }
+        let values = Self.byteStrings.map { bytes in
+            ShardValue(
+                key: bytes,
+                value: bytes.reversed(),
+                ttlMillisecondsRemaining: -1,
+                version: Version(rawValue: .max),
+                kind: bytes.isEmpty ? .deleted : .live
+            )
+        }
+        try roundTrip(
+            GetShardContentsResponse(
+                values: values,
+                nextPageToken: token,
+                horizon: Version(rawValue: 4),
+                digests: [0, .max, 1],
+                calls: token.reversed(),
+                wallMilliseconds: 5
+            )
+        )
+        try roundTrip(GetShardContentsResponse())
     }
 
     @Test func status() throws {
@@ -164,15 +169,6 @@ struct MessageTests {
     private let members = [
         View.Member(node: "n1", address: "a", port: 1, incarnation: .max), View.Member(node: "", address: "", port: 0),
     ]
-    private let record = Record(
-        key: [0],
-        value: [1, 0],
-        version: Version(time: 4, writer: .max),
-        ttlMilliseconds: .max,
-        expiresAt: 5,
-        kind: .expired,
-        isCommitted: true
-    )
 
     @Test func membership() throws {
         try roundTrip(IntroduceRequest(cluster: "c", node: "n1", process: .max, challenge: [0], proof: [1, 0]))
@@ -200,25 +196,15 @@ struct MessageTests {
         )
     }
 
-    @Test func records() throws {
-        let entries: [StoreRequest.Entry] = [
-            .init(shard: 1, view: .max, record: record), .init(shard: 300_000, view: 2, record: nil),
-        ]
-        try roundTrip(
-            StoreRequest(
-                entries: entries,
-                committed: [.init(shard: 2, key: [0], version: Version(time: .max, writer: 1))],
-                isDurable: true
-            )
-        )
-        try roundTrip(StoreResponse(refused: [0, 300, 1]))
-        try roundTrip(ResolveRequest(shard: 1, view: .max, key: [0, 1], maxValueBytes: 7))
-        try roundTrip(ResolveResponse(record: record, omittedBytes: 8))
-        try roundTrip(ResolveResponse(record: nil))
-        let page = CopyPage(shard: 1, view: .max, pageToken: [0], maxPageBytes: 1 << 20, isOfDisk: true)
-        try roundTrip(CopyRequest(page))
-        try roundTrip(GatherRequest(page))
-        try roundTrip(CopyResponse(records: [record, record], nextPageToken: [0], droppedTime: .max))
+    @Test(arguments: byteStrings) func streams(bytes: [UInt8]) throws {
+        let views = [HeartbeatResponse.Entry(key: "shard/1", value: bytes, revision: .max)]
+        try roundTrip(StoreRequest(runs: bytes, now: 1))
+        try roundTrip(StoreRequest(runs: bytes, now: .max, flushes: true, views: views))
+        try roundTrip(StoreResponse(positions: bytes))
+        try roundTrip(GatherRequest(shard: 300_000, view: .max, after: Version(rawValue: 2), views: views))
+        try roundTrip(GatherResponse(entries: bytes, now: .max))
+        try roundTrip(RaiseVersionsRequest(shard: 1, above: Version(rawValue: .max)))
+        try roundTrip(RaiseVersionsResponse())
     }
 
     @Test func views() throws {

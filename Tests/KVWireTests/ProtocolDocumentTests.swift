@@ -1,3 +1,4 @@
+import CKeyValueProto
 import Foundation
 import KVCore
 import Testing
@@ -9,7 +10,7 @@ struct ProtocolDocumentTests {
     /// Knows apples.
     private final class AppleHandler: RequestHandler {
         private let decoder = RequestDecoder()
-        private let writer = ResponseWriter()
+        private let writer = ResponseFrames()
         private var values: [[UInt8]: [UInt8]] = [:]
 
         func handle(
@@ -21,16 +22,16 @@ struct ProtocolDocumentTests {
             decoder.reset(firstPayloadBytes: requests[0].payload.count)
             for request in requests {
                 if request.method == .set, let set = decoder.set(request.payload) {
-                    values[Array(set.key)] = Array(set.value)
+                    values[Array(set.pointee.key.view)] = Array(set.pointee.value.view)
                     writer.mutation(request.requestID, to: output)
                     // The document's client waits for that before it goes on.
                     writer.load = 0
-                } else if let get = decoder.get(request.payload), !get.key.isEmpty {
-                    guard let value = values[Array(get.key)] else {
-                        writer.get(request.requestID, value: nil, to: output)
+                } else if let get = decoder.get(request.payload), !get.pointee.key.view.isEmpty {
+                    guard let value = values[Array(get.pointee.key.view)] else {
+                        writer.get(request.requestID, value: nil, wasFound: false, to: output)
                         continue
                     }
-                    value.withUnsafeBytes { writer.get(request.requestID, value: $0, to: output) }
+                    value.withUnsafeBytes { writer.get(request.requestID, value: $0, wasFound: true, to: output) }
                 } else {
                     let error = RPCError(.invalidArgument, "the key is empty", serverTimeMilliseconds: now)
                     writer.error(request.requestID, error, to: output)

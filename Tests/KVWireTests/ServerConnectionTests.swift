@@ -272,7 +272,7 @@ struct ServerConnectionTests {
         #expect(frames[0].type == .hello)
         let hello = try Hello(decoding: frames[0].payload)
         #expect(hello.serverTimeMilliseconds == ConnectionDriver.now)
-        #expect(hello.protocolVersion == 1)
+        #expect(hello.protocolVersion == 2)
         #expect(hello.maxPayloadBytes == Limits().maxPayloadBytes)
     }
 
@@ -280,8 +280,6 @@ struct ServerConnectionTests {
         Array("GET / HTTP/1.1\r\nHost: x\r\n\r\n".utf8),
         Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8),
         [0x16, 3, 1, 2, 0, 1, 0, 1, 0xFC, 3, 3],
-        Array("ShardKV".utf8) + [0],
-        Array("ShardKV".utf8) + [2],
         Array("ShardKX".utf8),
         [0],
     ])
@@ -293,8 +291,19 @@ struct ServerConnectionTests {
         let frames = try driver.frames()
         #expect(frames.map(\.type) == [.goAway])
         #expect(frames[0].error.code == .invalidArgument)
-        #expect(frames[0].error.message == "expected the ShardKV preface, version 1")
+        #expect(frames[0].error.message == "expected the ShardKV preface, version 2")
         #expect(frames[0].error.serverTimeMilliseconds == ConnectionDriver.now)
+    }
+
+    @Test(arguments: [0, 1, 3] as [UInt8])
+    func aClientOfAnotherVersionIsToldBoth(version: UInt8) throws {
+        let driver = ConnectionDriver()
+        driver.feed(Array("ShardKV".utf8) + [version])
+        let frames = try driver.frames()
+        #expect(driver.isClosed && frames.map(\.type) == [.goAway])
+        #expect(
+            frames[0].error.message == "the client speaks protocol version \(version), and this server only version 2"
+        )
     }
 
     @Test(arguments: [FrameType.hello, .response])

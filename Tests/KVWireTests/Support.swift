@@ -1,3 +1,4 @@
+import CKeyValueProto
 import KVCore
 import Testing
 
@@ -72,7 +73,7 @@ struct Frame: Equatable, CustomStringConvertible {
 /// Answers a Get with its key as the value, a Set with nothing, anything else with UNIMPLEMENTED.
 final class EchoHandler: RequestHandler {
     private let decoder: RequestDecoder
-    private let writer = ResponseWriter()
+    private let writer = ResponseFrames()
     /// Stops a batch after this many requests, as a handler whose own memory is full does.
     private let mostAnswers: Int
     private(set) var handledCount = 0
@@ -106,7 +107,7 @@ final class EchoHandler: RequestHandler {
         switch request.method {
         case .get:
             if let get = decoder.get(request.payload) {
-                writer.get(request.requestID, value: get.key, to: output)
+                writer.get(request.requestID, value: get.pointee.key.view, wasFound: true, to: output)
                 return true
             }
         case .set:

@@ -12,25 +12,20 @@ enum VectorMessages {
                 key: fields.bytes("key"),
                 withMetadata: fields.flag("with_metadata"),
                 metadataOnly: fields.flag("metadata_only"),
-                staleAllowed: fields.flag("stale_allowed")
+                staleAllowed: fields.flag("stale_allowed"),
+                view: fields.number("view")
             )
         case "GetResponse":
             GetResponse(
                 value: fields.bytes("value"),
                 wasFound: fields.flag("was_found"),
                 ttlMillisecondsRemaining: fields.number("ttl_ms_remaining"),
-                version: fields.version,
-                expiresAt: fields.number("expires_at_ms"),
-                kind: fields.kind
+                version: fields.version
             )
         case "SetRequest": set(fields)
         case "DeleteRequest": delete(fields)
         case "SetResponse", "DeleteResponse":
             MutationResponse(
-                current: Version(
-                    time: fields.number("current_version_time"),
-                    writer: fields.number("current_version_writer")
-                ),
                 isConditionFailed: fields.flag("condition_failed"),
                 version: fields.version
             )
@@ -39,12 +34,16 @@ enum VectorMessages {
                 shard: fields.number("shard"),
                 pageToken: fields.bytes("page_token"),
                 maxPageBytes: fields.number("max_page_bytes"),
-                withTombstones: fields.flag("with_tombstones")
+                copy: fields.message("copy").map(copy)
             )
         case "GetShardContentsResponse":
             GetShardContentsResponse(
                 values: fields.messages("values").map(shardValue),
-                nextPageToken: fields.bytes("next_page_token")
+                nextPageToken: fields.bytes("next_page_token"),
+                horizon: Version(rawValue: fields.number("horizon")),
+                digests: fields.texts("digests").compactMap { UInt64($0) },
+                calls: fields.bytes("calls"),
+                wallMilliseconds: fields.number("wall_ms")
             )
         default: makeOther(name, fields)
         }
@@ -72,37 +71,45 @@ enum VectorMessages {
             )
         case "RecoverResponse": RecoverResponse(text: fields.text("message"), applies: fields.flag("applies"))
         case "AuthenticateRequest": AuthenticateRequest(token: fields.text("token"))
+        case "ReplicateSetResponse": ReplicateSetResponse(isTaken: fields.flag("taken"))
+        case "RaiseVersionsRequest":
+            RaiseVersionsRequest(shard: fields.number("shard"), above: Version(rawValue: fields.number("above")))
+        case "RaiseVersionsResponse": RaiseVersionsResponse()
         case "AuthenticateResponse": AuthenticateResponse()
         default: nil
         }
     }
 
     private static func set(_ fields: MessageFields) -> SetRequest {
-        var request = SetRequest(
+        SetRequest(
             key: fields.bytes("key"),
             value: fields.bytes("value"),
             ttlMilliseconds: fields.number("ttl_ms"),
             view: fields.number("view"),
-            version: fields.version,
-            expiresAt: fields.number("expires_at_ms"),
+            call: fields.call,
+            durability: fields.durability,
             condition: fields.condition,
             withVersion: fields.flag("with_version")
         )
-        request.durability = fields.durability
-        request.inDoubtMilliseconds = fields.number("in_doubt_ms")
-        return request
     }
 
     private static func delete(_ fields: MessageFields) -> DeleteRequest {
-        var request = DeleteRequest(
+        DeleteRequest(
             key: fields.bytes("key"),
             view: fields.number("view"),
-            version: fields.version,
+            call: fields.call,
+            durability: fields.durability,
             condition: fields.condition
         )
-        request.durability = fields.durability
-        request.inDoubtMilliseconds = fields.number("in_doubt_ms")
-        return request
+    }
+
+    private static func copy(_ fields: MessageFields) -> ShardCopy {
+        ShardCopy(
+            part: ["DIGESTS": .digests, "CALLS": .calls, "DISK": .disk][fields.text("part")] ?? .records,
+            view: fields.number("view"),
+            since: Version(rawValue: fields.number("since")),
+            buckets: fields.bytes("buckets")
+        )
     }
 
     static func view(_ fields: MessageFields) -> View {
@@ -131,8 +138,7 @@ enum VectorMessages {
         "IntroduceRequest": IntroduceRequest.self, "IntroduceResponse": IntroduceResponse.self,
         "HeartbeatRequest": HeartbeatRequest.self, "HeartbeatResponse": HeartbeatResponse.self,
         "StoreRequest": StoreRequest.self, "StoreResponse": StoreResponse.self,
-        "ResolveRequest": ResolveRequest.self, "ResolveResponse": ResolveResponse.self,
-        "CopyRequest": CopyPage.self, "CopyResponse": CopyResponse.self,
+        "GatherRequest": GatherRequest.self, "GatherResponse": GatherResponse.self,
     ]
 
     private static func hello(_ fields: MessageFields) -> Hello {
@@ -160,8 +166,7 @@ enum VectorMessages {
             value: fields.bytes("value"),
             ttlMillisecondsRemaining: fields.number("ttl_ms_remaining"),
             version: fields.version,
-            expiresAt: fields.number("expires_at_ms"),
-            kind: fields.kind
+            kind: fields.flag("deleted") ? .deleted : .live
         )
     }
 
@@ -205,26 +210,28 @@ enum VectorMessages {
 
 extension MessageFields {
     fileprivate var version: Version {
-        Version(time: number("version_time"), writer: number("version_writer"))
+        Version(rawValue: number("version"))
+    }
+
+    fileprivate var call: CallID {
+        guard let call = message("call") else { return .none }
+        return CallID(
+            client: call.number("client"),
+            number: call.number("number"),
+            firstOpen: call.number("first_open"),
+            began: call.number("began_ms")
+        )
     }
 
     fileprivate var condition: WriteCondition {
         WriteCondition(
             isAbsent: flag("if_absent"),
-            version: Version(time: number("if_version_time"), writer: number("if_version_writer"))
+            version: Version(rawValue: number("if_version"))
         )
     }
 
     fileprivate var durability: DurabilityLevel {
         ["DURABLE": .durable, "LOGGED": .logged, "MEMORY": .memory][text("durability")] ?? .ofServer
-    }
-
-    fileprivate var kind: RecordKind {
-        switch text("kind") {
-        case "DELETED": .deleted
-        case "EXPIRED": .expired
-        default: .live
-        }
     }
 
     fileprivate var state: ShardState {
