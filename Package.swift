@@ -130,7 +130,7 @@ let package = Package(
         .executableTarget(
             name: "FakeCluster",
             dependencies: [
-                "KVCore", "KVWire", "KVSharding", "KVClient", "ShardKV",
+                "KVCore", "KVWire", "KVSharding",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
@@ -182,7 +182,7 @@ let package = Package(
         .testTarget(
             name: "KVWireTests",
             dependencies: [
-                "ConformanceVectors", "KVCore", "KVWire",
+                "CKeyValueProto", "ConformanceVectors", "KVCore", "KVWire",
             ],
             swiftSettings: settings
         ),

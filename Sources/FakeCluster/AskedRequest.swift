@@ -3,7 +3,7 @@ import KVSharding
 import KVWire
 
 /// A request that a fake node understands.
-struct AskedRequest {
+struct AskedRequest: Equatable {
     let event: NodeEvent
     /// Empty = the request is about a whole shard.
     let key: [UInt8]
@@ -11,11 +11,9 @@ struct AskedRequest {
     private let shard: Int?
     /// Of a write: the number of the view by which it was sent.
     var view = View.Number.none
-    var version = Version.none
+    var call = CallID.none
     var value: [UInt8]?
     var ttlMilliseconds: Int64 = 0
-    /// By the client's clock; 0 = never.
-    var expiresAt: UInt64 = 0
     var condition = WriteCondition.none
     var withVersion = false
     /// Of a Get.
@@ -38,15 +36,14 @@ struct AskedRequest {
         case .set:
             guard let request = try? SetRequest(decoding: payload) else { return nil }
             (key, shard) = (request.key, nil)
-            (view, version, value, condition) = (request.view, request.version, request.value, request.condition)
-            (ttlMilliseconds, expiresAt) = (request.ttlMilliseconds, request.expiresAt)
-            withVersion = request.withVersion
+            (view, call, value, condition) = (request.view, request.call, request.value, request.condition)
+            (ttlMilliseconds, withVersion) = (request.ttlMilliseconds, request.withVersion)
         case .delete:
             guard let request = try? DeleteRequest(decoding: payload) else { return nil }
             (key, shard) = (request.key, nil)
-            (view, version, condition) = (request.view, request.version, request.condition)
+            (view, call, condition) = (request.view, request.call, request.condition)
         }
-        if key.isEmpty { return nil }
+        if key.isEmpty || ttlMilliseconds < 0 { return nil }
     }
 
     func shard(by map: ShardMap) -> Int { shard ?? map.shard(ofKey: key) }

@@ -6,7 +6,7 @@ struct CommandLog {
         let event: NodeEvent?
         let key: [UInt8]?
         /// Of its writes so far.
-        var versions: [Version] = []
+        var calls: [CallID] = []
     }
 
     private var commands: [Command] = []
@@ -20,13 +20,13 @@ struct CommandLog {
         commands.append(Command(event: verb == "add" ? .set : NodeEvent(rawValue: verb), key: words.dropFirst().first))
     }
 
-    /// - Returns: the number of a command with this method and key: the one that has used the version, or else the
+    /// - Returns: the number of a command with this method and key: the one that has made the call, or else the
     ///   last one. If there is none, that of the command under way.
-    mutating func charge(_ event: NodeEvent, key: [UInt8], version: Version) -> Int {
+    mutating func charge(_ event: NodeEvent, key: [UInt8], call: CallID) -> Int {
         let candidates = commands.indices.filter { commands[$0].event == event && commands[$0].key == key }
-        if let index = candidates.first(where: { commands[$0].versions.contains(version) }) { return index + 1 }
+        if let index = candidates.first(where: { commands[$0].calls.contains(call) }) { return index + 1 }
         guard let index = candidates.last else { return current }
-        if !version.isNone { commands[index].versions.append(version) }
+        if !call.isNone { commands[index].calls.append(call) }
         return index + 1
     }
 }

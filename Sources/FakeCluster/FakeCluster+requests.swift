@@ -16,11 +16,6 @@ extension FakeCluster {
 
         var isForMember: Bool { view.members.contains { $0.node == node } }
         var isForPrimary: Bool { view.members.first?.node == node }
-
-        /// A write by another view than the node's: its client learns the view from the answer.
-        var asksForView: Bool {
-            asked.event.isWrite && asked.view != View.Number.none && asked.view != view.number
-        }
     }
 
     /// A node received a request. Nil = it never answers.
@@ -30,12 +25,12 @@ extension FakeCluster {
                 return Reaction(bytes: refuse(header, payload, at: node, &state))
             }
             let question = Question(header: header, asked: asked, node: node, view: view, clock: clock(wall))
-            let command = state.commands.charge(asked.event, key: asked.key, version: asked.version)
+            let command = state.commands.charge(asked.event, key: asked.key, call: asked.call)
+            if asked.event.isWrite, let fault = state.audit.fault(of: asked, shard: view.shard) {
+                state.violations.append(fault)
+            }
             // The rules in force are meant for the command under way.
             let isLate = command != state.commands.current
-            if question.asksForView, isLate || !state.peekAction(node, asked.event).isSilent {
-                return Reaction(bytes: answer(question, &state))
-            }
             let action = isLate ? FaultAction(kind: .honest) : state.takeAction(node, asked.event)
             if !isLate, state.first == nil, asked.event != .view { state.first = node }
             var request = Request(
@@ -44,16 +39,12 @@ extension FakeCluster {
                 event: asked.event,
                 arrivedAt: now,
                 timeoutMilliseconds: header.auxiliary,
-                version: asked.version,
-                expiresAt: asked.expiresAt
+                call: asked.call
             )
             defer { state.requests.append(request) }
             if case .hang = action.kind { return nil }
             if case .dead = action.kind { return Reaction(stopsReading: true) }
-            if case .superseded(let ahead) = action.kind {
-                request.superseding = Version(time: asked.version.time + ahead << 16, writer: 2)
-            }
-            var reaction = perform(action.kind, question, superseding: request.superseding, &state)
+            var reaction = perform(action.kind, question, &state)
             reaction.delayMilliseconds = action.delayMilliseconds
             reaction.isDripping = action.isDripping
             if action.isNoisy { reaction.bytes = noise(header) + reaction.bytes }
@@ -62,12 +53,7 @@ extension FakeCluster {
         }
     }
 
-    private func perform(
-        _ kind: FaultAction.Kind,
-        _ question: Question,
-        superseding: Version?,
-        _ state: inout State
-    ) -> Reaction {
+    private func perform(_ kind: FaultAction.Kind, _ question: Question, _ state: inout State) -> Reaction {
         let header = question.header
         switch kind {
         case .honest, .hang, .dead, .stranger:
@@ -75,17 +61,15 @@ extension FakeCluster {
         case .value(let value):
             let message = GetResponse(value: value ?? [], wasFound: value != nil)
             return Reaction(bytes: frame(.response, id: header.requestID, message))
-        case .superseded:
-            let message = MutationResponse(current: superseding ?? .none)
-            return Reaction(bytes: frame(.response, id: header.requestID, message))
         case .error(var error, let told):
             error.serverTimeMilliseconds = question.clock
             error.view = told.map { view in
                 view.members.isEmpty ? question.view : located(view)
             }
             return Reaction(bytes: response(header, error))
-        case .cut(let executes):
+        case .cut(let executes, let restarts):
             if executes { _ = answer(question, &state) }
+            if restarts { state.store.restart(clock: question.clock) }
             return Reaction(closes: true)
         case .serve(let view):
             serve(view, at: question.node, &state)
@@ -111,28 +95,15 @@ extension FakeCluster {
             return response(question.header, RPCError(.notFound, message, reason: .notHosted, view: view))
         case .get:
             return frame(.response, id: id, state.store.get(question.asked, clock: question.clock))
+        case _ where !question.isForPrimary && question.asked.view != View.Number.none:
+            let message = "the primary is \(view.members[0].node), by view \(view.number)"
+            return response(question.header, RPCError(.aborted, message, reason: .wrongView, view: view))
         case .set, .delete:
-            if question.asked.view != View.Number.none, question.asksForView || !question.isForPrimary {
-                return response(question.header, redirect(question))
-            }
-            return frame(.response, id: id, state.store.write(question.asked, clock: question.clock))
+            do {
+                let result = try state.store.write(question.asked, shard: view.shard, clock: question.clock)
+                return frame(.response, id: id, result)
+            } catch { return response(question.header, error) }
         }
-    }
-
-    /// As servers do: the primary itself has nowhere to send a client to, but tells the view as well.
-    private func redirect(_ question: Question) -> RPCError {
-        if question.isForPrimary {
-            let message = "\(question.node) can't answer by view \(question.asked.view) now"
-            return RPCError(
-                .unavailable,
-                message,
-                reason: .notReady,
-                retryAfterMilliseconds: 10,
-                view: question.view
-            )
-        }
-        let message = "the primary is \(question.view.members[0].node), by view \(question.view.number)"
-        return RPCError(.aborted, message, reason: .wrongView, view: question.view)
     }
 
     /// A request that the scenarios do not play. Legal ones are for clients to do without, others are the client's

@@ -31,10 +31,7 @@ final class FakeCluster: Sendable {
         /// When the answer left; nil = none did.
         var answeredAt: UInt64?
         let timeoutMilliseconds: UInt32
-        let version: Version
-        let expiresAt: UInt64
-        /// The version that the node said to be in place.
-        var superseding: Version?
+        let call: CallID
     }
 
     struct State {
@@ -43,6 +40,7 @@ final class FakeCluster: Sendable {
         var rules: [(rule: FaultRule, uses: [String: Int])] = []
         var store = FakeStore()
         var commands = CommandLog()
+        var audit = CallAudit()
         /// The node that got the command's first request.
         var first: String?
         var requests: [Request] = []
@@ -129,21 +127,14 @@ final class FakeCluster: Sendable {
 }
 
 extension FakeCluster.State {
-    /// The rule that applies next, and how many of these events it has met at the node.
-    private func rule(_ node: String, _ event: NodeEvent) -> Int? {
+    /// Of the first rule that applies.
+    mutating func takeAction(_ node: String, _ event: NodeEvent) -> FaultAction {
         // Before the first request of a command, the node that gets it is the first.
-        rules.firstIndex { rule, uses in
+        let index = rules.firstIndex { rule, uses in
             rule.events.contains(event) && rule.nodes.contains(node, first: first ?? node)
                 && uses[node, default: 0] < rule.times
         }
-    }
-
-    func peekAction(_ node: String, _ event: NodeEvent) -> FaultAction {
-        rule(node, event).map { rules[$0].rule.action } ?? FaultAction(kind: .honest)
-    }
-
-    mutating func takeAction(_ node: String, _ event: NodeEvent) -> FaultAction {
-        guard let index = rule(node, event) else { return FaultAction(kind: .honest) }
+        guard let index else { return FaultAction(kind: .honest) }
         rules[index].uses[node, default: 0] += 1
         return rules[index].rule.action
     }

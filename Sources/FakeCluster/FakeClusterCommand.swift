@@ -27,7 +27,7 @@ struct FakeClusterCommand: ParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: "How often to play a scenario that fails: on a busy machine a client may miss a deadline of its own."
+        help: "How often to play each scenario. It passes only if all its plays do."
     )
     var plays = 1
 
@@ -69,7 +69,7 @@ struct FakeClusterCommand: ParsableCommand {
     /// - Returns: how many expectations were not met.
     private func play(_ path: String) throws -> Int {
         let scenario = try Scenario(path: path)
-        let verdicts = try scenario.play(to: command, atMost: plays)
+        let verdicts = try scenario.play(to: command, times: plays)
         let faults = verdicts.filter { $0.fault != nil }
         let outcome = faults.isEmpty ? "ok" : "\(faults.count) of \(verdicts.count) FAILED"
         if !quiet || !faults.isEmpty { print("\(path): \(scenario.title): \(outcome)") }
@@ -89,8 +89,8 @@ extension Scenario {
         } catch { throw FakeClusterError("\(path): \(error.message)") }
     }
 
-    /// The verdicts of the first play in which all is as expected, or else of the last.
-    func play(to command: [String], atMost plays: Int) throws -> [ScenarioRun.Verdict] {
+    /// The verdicts of the first play in which something is not as expected, or else of the last.
+    func play(to command: [String], times plays: Int) throws -> [ScenarioRun.Verdict] {
         var template = Array("/tmp/shardkv-fake-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else {
             throw FakeClusterError("cannot make a directory in /tmp: \(String(cString: strerror(errno)))")
@@ -101,7 +101,7 @@ extension Scenario {
         for _ in 0..<plays {
             var run = try ScenarioRun(self, directory: directory)
             verdicts = try run.play(to: command)
-            if verdicts.allSatisfy({ $0.fault == nil }) { break }
+            if verdicts.contains(where: { $0.fault != nil }) { break }
         }
         return verdicts
     }

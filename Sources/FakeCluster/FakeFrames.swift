@@ -23,6 +23,6 @@ func frame(_ type: FrameType, _ error: RPCError) -> [UInt8] {
 /// The response with this error to the request with this header.
 func response(_ header: FrameHeader, _ error: RPCError) -> [UInt8] {
     let output = OutputBuffer(capacity: 1024)
-    ResponseWriter().error(header.requestID, error, to: output)
+    ResponseFrames().error(header.requestID, error, to: output)
     return Array(output.bytes)
 }

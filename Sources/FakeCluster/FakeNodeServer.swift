@@ -1,8 +1,6 @@
-import KVClient
 import KVWire
 import NIOCore
 import NIOPosix
-import ShardKV
 
 /// A fake node on a port of its own.
 struct FakeNodeServer {
@@ -39,7 +37,6 @@ private final class FakePeerHandler: ChannelInboundHandler {
     private var hasPreface = false
     private var isDeaf = false
     private var hasSentGoAway = false
-    private let time = SystemTime()
 
     init(_ node: String, _ cluster: FakeCluster) {
         self.node = node
@@ -59,7 +56,7 @@ private final class FakePeerHandler: ChannelInboundHandler {
                 }
                 react(FakeCluster.Reaction(closes: true), context)
             case .request:
-                let (now, wall) = (time.monotonicMilliseconds, time.wallMilliseconds)
+                let (now, wall) = (MachineTime.monotonic, MachineTime.wall)
                 if let reaction = cluster.received(header, payload, at: node, now: now, wall: wall) {
                     react(reaction, context)
                 }
@@ -83,7 +80,7 @@ private final class FakePeerHandler: ChannelInboundHandler {
         }
         input.removeFirst(Preface.bytes.count)
         hasPreface = true
-        if let reaction = cluster.connected(to: node, wall: time.wallMilliseconds) {
+        if let reaction = cluster.connected(to: node, wall: MachineTime.wall) {
             react(reaction, context)
         } else {
             isDeaf = true

@@ -3,65 +3,83 @@ import KVWire
 
 /// What the fake cluster holds: all replicas have the same.
 struct FakeStore {
-    struct Record {
-        var version: Version
-        /// Nil = deleted.
-        var value: [UInt8]?
+    private struct Record {
+        let version: Version
+        let value: [UInt8]
         /// By the nodes' clock; 0 = never.
-        var expiresAt: UInt64
+        let expiresAt: UInt64
     }
 
-    private(set) var records: [[UInt8]: Record] = [:]
+    /// What a shard knows of a client.
+    private struct Calls {
+        var firstOpen: UInt64 = 0
+        var results: [UInt64: MutationResponse] = [:]
+    }
+
+    private var records: [[UInt8]: Record] = [:]
+    private var last = Version(view: View.Number.first, count: 0)
+    /// By the shard, then by the client.
+    private var calls: [Int: [UInt64: Calls]] = [:]
+    /// Of all shards.
+    private var floor: UInt64 = 0
 
     /// What a client may read at `clock`.
-    func value(of key: [UInt8], clock: UInt64) -> [UInt8]? {
-        guard let record = records[key], !TimeToLive.isExpired(deadline: record.expiresAt, now: clock) else {
-            return nil
-        }
-        return record.value
+    func value(of key: [UInt8], clock: UInt64) -> [UInt8]? { record(of: key, clock: clock)?.value }
+
+    /// - Parameter value: nil = deletes.
+    mutating func put(_ key: [UInt8], _ value: [UInt8]?, expiresAt: UInt64 = 0) {
+        last.rawValue += 1
+        records[key] = value.map { Record(version: last, value: $0, expiresAt: expiresAt) }
     }
 
-    mutating func put(_ key: [UInt8], _ record: Record) { records[key] = record }
+    /// All nodes start anew from their disks, which have no call table.
+    mutating func restart(clock: UInt64) { (calls, floor) = ([:], clock + 10_000) }
 
     func get(_ request: AskedRequest, clock: UInt64) -> GetResponse {
-        let value = value(of: request.key, clock: clock)
-        var answer = GetResponse(value: value ?? [], wasFound: value != nil)
-        if request.withMetadata, let record = records[request.key] {
-            answer.version = record.version
-            answer.expiresAt = record.expiresAt
-            if value != nil {
-                answer.ttlMillisecondsRemaining =
-                    TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: clock)
-            }
-            answer.kind = value != nil ? .live : record.value == nil ? .deleted : .expired
-        }
-        return answer
+        guard let record = record(of: request.key, clock: clock) else { return GetResponse(wasFound: false) }
+        guard request.withMetadata else { return GetResponse(value: record.value, wasFound: true) }
+        return GetResponse(
+            value: record.value,
+            wasFound: true,
+            ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: clock),
+            version: record.version
+        )
     }
 
-    /// Judges a Set or a Delete as the primary does.
-    mutating func write(_ request: AskedRequest, clock: UInt64) -> MutationResponse {
-        let present = records[request.key]
-        if let present, present.version == request.version {
-            return MutationResponse(version: request.withVersion ? present.version : .none)
+    /// Answers a Set or a Delete as the primary does.
+    mutating func write(_ request: AskedRequest, shard: Int, clock: UInt64) throws(RPCError) -> MutationResponse {
+        let call = request.call
+        if call.isNone { return execute(request, clock: clock) }
+        var known = calls[shard]?[call.client] ?? Calls()
+        if call.number >= known.firstOpen, let result = known.results[call.number] { return result }
+        guard call.number >= known.firstOpen, call.began > floor, call.began <= max(clock + 5000, floor + 1) else {
+            throw RPCError(
+                .failedPrecondition,
+                "shard \(shard) does not take this call",
+                reason: .tooOld,
+                serverTimeMilliseconds: clock,
+                callFloorMilliseconds: floor
+            )
         }
-        let live = value(of: request.key, clock: clock) == nil ? nil : present
+        let result = execute(request, clock: clock)
+        known.firstOpen = max(known.firstOpen, call.firstOpen)
+        known.results[call.number] = result
+        calls[shard, default: [:]][call.client] = known
+        return result
+    }
+
+    private mutating func execute(_ request: AskedRequest, clock: UInt64) -> MutationResponse {
+        let present = record(of: request.key, clock: clock)?.version ?? .none
         let condition = request.condition
-        if condition.isAbsent && live != nil || !condition.version.isNone && live?.version != condition.version {
-            return MutationResponse(current: live?.version ?? .none, isConditionFailed: true)
+        if condition.isAbsent && !present.isNone || !condition.version.isNone && present != condition.version {
+            return MutationResponse(isConditionFailed: true, version: present)
         }
-        var version = request.version
-        if version.isNone {
-            let least = Version(time: (present?.version.time ?? 0) + 1, writer: 2)
-            version = max(Version(milliseconds: clock, writer: 2), least)
-        } else if let present, present.version > version {
-            return MutationResponse(current: present.version)
-        }
-        let expiresAt = TimeToLive.deadline(
-            stamped: request.expiresAt,
-            ttlMilliseconds: request.ttlMilliseconds,
-            now: clock
-        )
-        records[request.key] = Record(version: version, value: request.value, expiresAt: expiresAt)
-        return MutationResponse(version: request.withVersion ? version : .none)
+        let expiresAt = TimeToLive.deadline(ttlMilliseconds: request.ttlMilliseconds, now: clock)
+        put(request.key, request.value, expiresAt: expiresAt)
+        return MutationResponse(version: request.withVersion ? last : .none)
+    }
+
+    private func record(of key: [UInt8], clock: UInt64) -> Record? {
+        records[key].flatMap { TimeToLive.isExpired(deadline: $0.expiresAt, now: clock) ? nil : $0 }
     }
 }

@@ -24,19 +24,9 @@ struct Judge {
         case .eachOnce(let events):
             let asked = matching(.any, events).map(\.node)
             return Set(asked).count == asked.count ? nil : "a node was asked again; \(story)"
-        case .oneVersion:
-            guard let first = writes.first else { return "no write came" }
-            if writes.contains(where: { $0.version.isNone }) { return "a write has no version" }
-            if writes.contains(where: { $0.version != first.version }) { return "the versions differ; \(story)" }
-            return writes.allSatisfy { $0.expiresAt == first.expiresAt } ? nil : "the deadlines differ"
-        case .versions(let range):
-            if versions.contains(where: \.isNone) { return "a write has no version" }
-            return range.contains(versions.count) ? nil : "\(versions.count) versions came; \(story)"
-        case .aboveSuperseding:
-            guard let last = versions.last, let greatest = requests.compactMap(\.superseding).max() else {
-                return "no write was superseded"
-            }
-            return last > greatest ? nil : "the last version is not above \(shown(greatest)); \(story)"
+        case .calls(let range):
+            let count = Set(requests.filter(\.event.isWrite).map(\.call)).count
+            return range.contains(count) ? nil : "\(count) call ids came; \(story)"
         case .waited(let nodes, let events, let milliseconds):
             return waitFault(matching(nodes, events), milliseconds)
         case .timeout(let events, let most):
@@ -45,15 +35,6 @@ struct Judge {
         case .stored(let key, let value):
             let present = store.value(of: key, clock: clock)
             return present == value ? nil : "the cluster holds \(shown(present))"
-        }
-    }
-
-    private var writes: [FakeCluster.Request] { requests.filter(\.event.isWrite) }
-
-    /// The versions in the order in which they first came.
-    private var versions: [Version] {
-        writes.reduce(into: []) { versions, request in
-            if !versions.contains(request.version) { versions.append(request.version) }
         }
     }
 
@@ -85,12 +66,10 @@ struct Judge {
         let start = requests[0].arrivedAt
         return requests.map { request in
             var told = "\(request.event.rawValue) at \(request.node) after \(request.arrivedAt - start) ms"
-            if request.event.isWrite { told += " with version \(shown(request.version))" }
+            if request.event.isWrite { told += " as call \(request.call.number)" }
             return told
         }.joined(separator: ", ")
     }
-
-    private func shown(_ version: Version) -> String { "\(version.time)-\(version.writer)" }
 
     private func shown(_ bytes: [UInt8]?) -> String {
         bytes.map { String(decoding: $0, as: UTF8.self).debugDescription } ?? "missing"

@@ -25,6 +25,8 @@ struct Scenario {
         case remap(shard: Int, members: [String])
         /// From now on all nodes have this view of the shard.
         case serve(View)
+        /// All nodes lose their call tables.
+        case restart
         /// Nothing happens for a while.
         case pause(milliseconds: UInt32)
         case command(ClientCommand)
@@ -91,14 +93,12 @@ struct FaultAction {
         case value([UInt8]?)
         /// - Parameter view: goes with the error; without members = the node's own, nil = none.
         case error(RPCError, view: View?)
-        /// Says that a greater version is in place, by so many milliseconds.
-        case superseded(aheadMilliseconds: UInt64)
         /// Never answers.
         case hang
         /// The connection stays open and carries nothing any more, not even the answer to a PING.
         case dead
-        /// Closes the connection without an answer, before or after it did what was asked.
-        case cut(executes: Bool)
+        /// Closes the connection without an answer, before or after it did what was asked. Then all nodes may restart.
+        case cut(executes: Bool, restarts: Bool)
         /// Sends a part of the answer, then closes.
         case half
         /// Has this view of its shard from now on, and answers by it.
@@ -115,14 +115,6 @@ struct FaultAction {
     var isNoisy = false
     /// The answer comes a byte at a time.
     var isDripping = false
-
-    /// The node does not say a thing.
-    var isSilent: Bool {
-        switch kind {
-        case .hang, .dead, .cut: true
-        default: false
-        }
-    }
 }
 
 /// What a client must have done by the end of a command.
@@ -141,12 +133,8 @@ struct ClientExpectation {
         case asked(NodeSelector, Set<NodeEvent>, ClosedRange<Int>)
         /// No node got two requests of this kind.
         case eachOnce(Set<NodeEvent>)
-        /// All writes carry the same version and the same deadline.
-        case oneVersion
-        /// So many versions came, and a write without one did not.
-        case versions(ClosedRange<Int>)
-        /// The last version is above all that were said to be in place.
-        case aboveSuperseding
+        /// The writes had so many different call ids.
+        case calls(ClosedRange<Int>)
         /// A node was not asked again sooner than this after it had answered.
         case waited(NodeSelector, Set<NodeEvent>, milliseconds: Int64)
         /// Each request told a timeout of at most this.

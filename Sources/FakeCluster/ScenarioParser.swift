@@ -30,6 +30,7 @@ struct ScenarioParser {
         case "clock": scenario.clockOffsetMilliseconds = try line.number("the clock's offset")
         case "on": scenario.entries.append(.rule(try rule(&line)))
         case "forget": scenario.entries.append(.forget)
+        case "restart": scenario.entries.append(.restart)
         case "put":
             let key = try line.bytes("a key")
             scenario.entries.append(.put(key: key, value: try line.bytes("a value")))
@@ -101,8 +102,7 @@ struct ScenarioParser {
         case "hang": return .hang
         case "dead": return .dead
         case "half": return .half
-        case "cut": return .cut(executes: line.take("executed"))
-        case "superseded": return .superseded(aheadMilliseconds: try line.number("how far"))
+        case "cut": return .cut(executes: line.take("executed"), restarts: line.take("restart"))
         case "serve": return .serve(try view(&line))
         case "error": return try error(&line)
         case "goaway":
@@ -172,9 +172,7 @@ extension ClientExpectation.Check {
             let selector = NodeSelector(try line.word("a node"))
             self = .asked(selector, try line.events(), try line.range("how often"))
         case "each-once": self = .eachOnce(try line.events())
-        case "one-version": self = .oneVersion
-        case "versions": self = .versions(try line.range("how many"))
-        case "above-superseding": self = .aboveSuperseding
+        case "calls": self = .calls(try line.range("how many"))
         case "waited":
             let selector = NodeSelector(try line.word("a node"))
             self = .waited(selector, try line.events(), milliseconds: try line.number("how long"))

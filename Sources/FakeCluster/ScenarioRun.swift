@@ -4,15 +4,12 @@ import KVSharding
 import KVWire
 import NIOCore
 import NIOPosix
-import ShardKV
 import Synchronization
 
 /// Plays a scenario to a client and judges what it did.
 struct ScenarioRun {
     /// How long a client may take for one command.
     private static let replyLimitMilliseconds: Int32 = 60_000
-    /// Of what `put` writes: unless the nodes' clock is ahead, a client's versions are greater.
-    private static let ageMilliseconds: UInt64 = 60_000
 
     struct Verdict {
         /// Of the scenario's file; 0 = of none.
@@ -37,7 +34,6 @@ struct ScenarioRun {
     private let ports: [String: Int]
     private let mapPath: String
     private var map: ShardMap
-    private let time = SystemTime()
 
     /// Starts the nodes and writes the shard map into `directory`.
     init(_ scenario: Scenario, directory: String) throws {
@@ -71,10 +67,8 @@ struct ScenarioRun {
             switch entry {
             case .rule(let rule): cluster.state.withLock { $0.rules.append((rule: rule, uses: [:])) }
             case .forget: cluster.state.withLock { $0.rules = [] }
-            case .put(let key, let value):
-                let version = Version(milliseconds: clock - Self.ageMilliseconds, writer: 2)
-                let record = FakeStore.Record(version: version, value: value, expiresAt: 0)
-                cluster.state.withLock { $0.store.put(key, record) }
+            case .put(let key, let value): cluster.state.withLock { $0.store.put(key, value) }
+            case .restart: cluster.state.withLock { $0.store.restart(clock: clock) }
             case .remap(let shard, let members):
                 try remap(shard, members)
             case .serve(let view): cluster.serve(view)
@@ -113,7 +107,7 @@ struct ScenarioRun {
     }
 
     /// The nodes' clock now.
-    private var clock: UInt64 { cluster.clock(time.wallMilliseconds) }
+    private var clock: UInt64 { cluster.clock(MachineTime.wall) }
 
     private mutating func remap(_ shard: Int, _ members: [String]) throws {
         let epoch = (map.epoch ?? 0) + 1

@@ -11,9 +11,7 @@ import Testing
         at arrivedAt: UInt64 = 0,
         answeredAt: UInt64? = nil,
         timeout: UInt32 = 1000,
-        version: UInt64 = 9,
-        expiresAt: UInt64 = 0,
-        superseding: UInt64? = nil
+        call: UInt64 = 9
     ) -> FakeCluster.Request {
         FakeCluster.Request(
             command: 1,
@@ -22,9 +20,7 @@ import Testing
             arrivedAt: arrivedAt,
             answeredAt: answeredAt,
             timeoutMilliseconds: timeout,
-            version: version == 0 ? .none : Version(milliseconds: version, writer: 1),
-            expiresAt: expiresAt,
-            superseding: superseding.map { Version(milliseconds: $0, writer: 2) }
+            call: CallID(client: 1, number: call, firstOpen: call, began: 1)
         )
     }
 
@@ -56,17 +52,11 @@ import Testing
         #expect(passes(.eachOnce([.get]), requests) && !passes(.eachOnce([.set]), requests))
     }
 
-    @Test func versions() {
-        #expect(passes(.oneVersion, [request("n1"), request("n2"), request("n3", .get, version: 0)]))
-        #expect(!passes(.oneVersion), "no write is no version")
-        #expect(!passes(.oneVersion, [request("n1"), request("n2", version: 8)]))
-        #expect(!passes(.oneVersion, [request("n1", version: 0), request("n2", version: 0)]))
-        #expect(!passes(.oneVersion, [request("n1"), request("n2", expiresAt: 1)]))
-        let restamped = [request("n1", superseding: 20), request("n2"), request("n1", version: 21)]
-        #expect(passes(.versions(2...2), restamped) && !passes(.versions(1...1), restamped))
-        #expect(passes(.aboveSuperseding, restamped))
-        #expect(!passes(.aboveSuperseding, [request("n1", superseding: 20), request("n1", version: 19)]))
-        #expect(!passes(.aboveSuperseding, [request("n1")]))
+    @Test func calls() {
+        #expect(passes(.calls(1...1), [request("n1"), request("n2"), request("n3", .get, call: 0)]))
+        #expect(!passes(.calls(1...1)))
+        let two = [request("n1"), request("n2", call: 8)]
+        #expect(passes(.calls(2...2), two) && !passes(.calls(1...1), two))
     }
 
     @Test func times() {
@@ -81,8 +71,8 @@ import Testing
 
     @Test func whatIsStored() {
         var store = FakeStore()
-        store.put([1], FakeStore.Record(version: Version(milliseconds: 1, writer: 1), value: [2], expiresAt: 0))
-        store.put([3], FakeStore.Record(version: Version(milliseconds: 1, writer: 1), value: [4], expiresAt: 1000))
+        store.put([1], [2])
+        store.put([3], [4], expiresAt: 1000)
         #expect(passes(.stored(key: [1], value: [2]), store: store))
         #expect(
             !passes(.stored(key: [1], value: [3]), store: store) && !passes(.stored(key: [1], value: nil), store: store)

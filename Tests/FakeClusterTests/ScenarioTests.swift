@@ -29,7 +29,7 @@ struct ScenarioTests {
         let scenario = try Scenario(path: Self.folder.appending(path: file).path)
         return try await withCheckedThrowingContinuation { continuation in
             DispatchQueue.global().async {
-                continuation.resume(with: Result { try scenario.play(to: client, atMost: plays) })
+                continuation.resume(with: Result { try scenario.play(to: client, times: plays) })
             }
         }
     }
@@ -38,7 +38,7 @@ struct ScenarioTests {
 
     @Test(arguments: files)
     func theShellPasses(_ file: String) async throws {
-        for verdict in try await play(file, to: Self.shell, plays: 3) {
+        for verdict in try await play(file, to: Self.shell) {
             #expect(verdict.fault == nil, "\(file):\(verdict.lineNumber): \(verdict.text)")
         }
     }
@@ -70,8 +70,17 @@ struct ScenarioTests {
             echo green
             """#
         let verdicts = try await play("healthy.txt", to: ["/bin/sh", "-c", script, Self.shell[0]])
-        let verdict = try #require(verdicts.first { $0.text == "one-version" })
+        let verdict = try #require(verdicts.first { $0.text == "calls 1" })
         #expect(verdict.fault == nil)
+    }
+
+    @Test func onePlayThatFailsIsEnough() async throws {
+        let mark = FileManager.default.temporaryDirectory.appending(path: "shardkv-played-\(UUID())").path
+        defer { rmdir(mark) }
+        // Says nothing in the first play.
+        let script = #"mkdir "$1" 2>/dev/null || exec "$0" shell"#
+        let verdicts = try await play("healthy.txt", to: ["/bin/sh", "-c", script, Self.shell[0], mark], plays: 2)
+        #expect(verdicts.first?.fault == "the reply is missing")
     }
 
     @Test func faultsAreExplained() async throws {

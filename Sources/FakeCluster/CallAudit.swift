@@ -1,0 +1,26 @@
+import KVCore
+import KVWire
+
+/// Checks the call ids of a client that executes one command after the other.
+struct CallAudit {
+    private var client: UInt64?
+    /// The first attempt of each call, by the shard and the number.
+    private var calls: [Int: [UInt64: AskedRequest]] = [:]
+
+    /// What is wrong with the id of this write; nil = nothing.
+    mutating func fault(of write: AskedRequest, shard: Int) -> String? {
+        let call = write.call
+        if call.isNone { return "a write has no call id" }
+        if client == nil { client = call.client }
+        if call.client != client { return "the client's random number has changed" }
+        if call.number == 0 || call.firstOpen != call.number {
+            return "call \(call.number) has first_open \(call.firstOpen), though no other call is open"
+        }
+        // Only the view may differ between attempts.
+        var write = write
+        write.view = View.Number.none
+        let first = calls[shard]?[call.number] ?? write
+        calls[shard, default: [:]][call.number] = first
+        return write == first ? nil : "two requests with the call number \(call.number) differ"
+    }
+}
