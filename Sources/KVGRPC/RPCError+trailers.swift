@@ -1,6 +1,12 @@
 internal import KVCore
 internal import KVWire
 
+#if canImport(FoundationEssentials)
+    internal import FoundationEssentials
+#else
+    internal import Foundation
+#endif
+
 /// How an error of proto/PROTOCOL.md looks to a gRPC client.
 extension RPCError {
     /// What the message may have: clients take 8 KiB of header fields, and the details repeat it.
@@ -11,7 +17,7 @@ extension RPCError {
         var trailers = [
             ("grpc-status", String(code.rawValue)),
             ("grpc-message", Self.percentEncoded(shortMessage)),
-            ("grpc-status-details-bin", Base64.encode(details)),
+            ("grpc-status-details-bin", Data(details).base64EncodedString()),
         ]
         if reason == .indeterminate {
             // A second attempt could take effect a second time.

@@ -1,10 +1,9 @@
-internal import KVCore
 internal import NIOCore
 internal import Synchronization
 
 extension EtcdRegistry {
     private enum Reply {
-        case answer(JSONValue)
+        case answer(EtcdAnswer)
         /// No member will do it.
         case refused(RegistryError)
         /// This member did nothing; another one may.
@@ -16,7 +15,7 @@ extension EtcdRegistry {
     /// Asks one member after the other, from the one that answered last.
     ///
     /// - Parameter isRepeatable: it does no harm if two members do it.
-    func call(_ path: String, _ body: String, isRepeatable: Bool) async throws(RegistryError) -> JSONValue {
+    func call(_ path: String, _ body: String, isRepeatable: Bool) async throws(RegistryError) -> EtcdAnswer {
         var failures: [String] = []
         for _ in endpoints {
             let member = state.withLock(\.member)
@@ -49,7 +48,7 @@ extension EtcdRegistry {
             case .lost(let message): return .lost(message)
             }
         }
-        guard let answer = try? JSONParser.parse(Array(content.readableBytesView)) else {
+        guard let answer = EtcdAnswer.decoding(content.readableBytesView) else {
             // A proxy before etcd speaks so.
             if status >= 500 { return .lost("HTTP status \(status)") }
             return .refused(
@@ -60,9 +59,9 @@ extension EtcdRegistry {
             )
         }
         if status == 200 { return .answer(answer) }
-        let message = answer["error"]?.text ?? "HTTP status \(status)"
+        let message = answer.message ?? "HTTP status \(status)"
         // The codes of gRPC.
-        switch answer["code"]?.number {
+        switch answer.code {
         case 8: return .refused(RegistryError(.unavailable, "etcd at \(endpoint) has no room: \(message)"))
         case 3, 7, 9, 11, 12, 16: return .refused(RegistryError(.unusable, "etcd at \(endpoint) refuses: \(message)"))
         default: return .lost(message)

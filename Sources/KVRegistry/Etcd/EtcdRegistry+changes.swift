@@ -1,4 +1,3 @@
-internal import KVCore
 internal import NIOCore
 internal import Synchronization
 
@@ -42,7 +41,7 @@ extension EtcdRegistry {
             received.append(contentsOf: bytes.readableBytesView)
             // A message a line.
             while let end = received.firstIndex(of: UInt8(ascii: "\n")) {
-                let entries = (try? JSONParser.parse(Array(received[..<end]))).map(messages.watched) ?? []
+                let entries = EtcdAnswer.decoding(received[..<end]).map(messages.watched) ?? []
                 received.removeSubrange(...end)
                 learn(entries)
                 if let last = entries.last { feed.take(RegistrySnapshot(entries: entries, revision: last.revision)) }

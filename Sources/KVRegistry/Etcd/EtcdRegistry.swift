@@ -42,7 +42,7 @@ package final class EtcdRegistry: Registry {
         state.withLock { $0.isOutdated = keptCount < known.count }
         if keptCount < known.count { throw wentBack }
         learn(entries)
-        return RegistrySnapshot(entries: entries, revision: EtcdMessages.revision(answer))
+        return RegistrySnapshot(entries: entries, revision: answer.revision)
     }
 
     /// What was written after a revision, and perhaps more.
@@ -55,7 +55,7 @@ package final class EtcdRegistry: Registry {
             return try await read()
         }
         learn(entries)
-        return RegistrySnapshot(entries: entries, revision: EtcdMessages.revision(answer))
+        return RegistrySnapshot(entries: entries, revision: answer.revision)
     }
 
     package func replace(_ changes: [RegistryChange]) async throws(RegistryError) -> [RegistryOutcome] {

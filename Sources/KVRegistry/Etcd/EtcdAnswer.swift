@@ -1,0 +1,52 @@
+#if canImport(FoundationEssentials)
+    internal import FoundationEssentials
+#else
+    internal import Foundation
+#endif
+
+/// What the registry reads of etcd's answers: to a range, a transaction or a watch, or an error. etcd leaves out each
+/// field that has its default value.
+struct EtcdAnswer: Decodable {
+    struct Header: Decodable {
+        let revision: String?
+    }
+
+    struct Pair: Codable {
+        var key: Data
+        var value: Data?
+        var modRevision: String?
+    }
+
+    struct Response: Decodable {
+        let responseTxn: EtcdAnswer?
+        let responseRange: EtcdAnswer?
+    }
+
+    struct Watched: Decodable {
+        struct Event: Decodable {
+            let type: String?
+            let kv: Pair?
+        }
+
+        let events: [Event]?
+    }
+
+    let header: Header?
+    let kvs: [Pair]?
+    let succeeded: Bool?
+    let responses: [Response]?
+    let result: Watched?
+    /// Of an error: a status code of gRPC, and words.
+    let code: Int?
+    let message: String?
+
+    /// That of the whole store.
+    var revision: UInt64 { header?.revision.flatMap { UInt64($0) } ?? 0 }
+
+    /// Nil if these bytes are no such answer.
+    static func decoding(_ json: some Sequence<UInt8>) -> EtcdAnswer? {
+        let decoder = JSONDecoder()
+        decoder.keyDecodingStrategy = .convertFromSnakeCase
+        return try? decoder.decode(EtcdAnswer.self, from: Data(json))
+    }
+}
