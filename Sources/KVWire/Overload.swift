@@ -22,7 +22,7 @@ package enum Overload {
         }
     }()
 
-    static func refuse(_ requestID: UInt32, to output: OutputBuffer) {
+    package static func refuse(_ requestID: UInt32, to output: OutputBuffer) {
         count.add(1, ordering: .relaxed)
         payload.withUnsafeBytes { payload in
             let bytes = output.reserve(FrameHeader.byteCount + payload.count)

@@ -2,6 +2,7 @@
 public struct RequestFrame {
     package var method: Method
     /// Its caller knows no shards and no views, so the node finds the shard's replicas and waits through failovers.
+    /// Its port has asked the handler's `CallGuard`.
     package var isRouted = false
     package var requestID: UInt32
     /// How long the caller waits, in milliseconds; 0 = it did not say.
@@ -152,6 +153,8 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     func isAnonymous(connection: UInt64) -> Bool
     /// Changes when a connection may have become anonymous again.
     var accessRevision: UInt64 { get }
+    /// For ports whose calls each bring their own token. Nil = the server wants none.
+    func makeCallGuard() -> (any CallGuard)?
 
     /// A connection is gone, and its number is not used again.
     func ended(connection: UInt64)
@@ -178,6 +181,7 @@ extension RequestHandler {
     package func isMember(connection: UInt64) -> Bool { false }
     package func isAnonymous(connection: UInt64) -> Bool { false }
     package var accessRevision: UInt64 { 0 }
+    package func makeCallGuard() -> (any CallGuard)? { nil }
     package func ended(connection: UInt64) {}
 
     package func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {

@@ -46,6 +46,10 @@ package final class GuardedHandler: RequestHandler {
         return handler.handle(allowed, now: now, outputLimit: outputLimit, output: output)
     }
 
+    package func endPass(now: UInt64) -> Int { handler.endPass(now: now) }
+
+    package func makeCallGuard() -> (any CallGuard)? { TokenGuard(handler, rules: rules) }
+
     package var lateCount: Int { handler.lateCount }
     package var lateBytes: Int { handler.lateBytes }
 
@@ -109,7 +113,8 @@ package final class GuardedHandler: RequestHandler {
     }
 
     private func refusal(of request: RequestFrame) -> RPCError? {
-        if handler.peers.contains(request.connection) { return nil }
+        // The port of a routed request has asked the `CallGuard`.
+        if request.isRouted || handler.peers.contains(request.connection) { return nil }
         let caller = callers[request.connection] ?? Caller(.nothing, by: list)
         return caller.refusal(of: request.method, at: handler.node.name)
     }
