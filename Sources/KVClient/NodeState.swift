@@ -25,6 +25,8 @@ package final class NodeState: Sendable {
     private let ejection = Mutex(Ejection())
     /// How often responses came in.
     private let signs = Atomic<UInt64>(0)
+    /// What `signs` was when the node was last found silent.
+    private let signsAtSilence = Atomic(UInt64.max)
     /// Since when a request has waited without a sign, in microseconds, and how many signs there were before.
     private let silence = Mutex<(since: UInt64, signs: UInt64?)>((0, nil))
 
@@ -90,6 +92,11 @@ package final class NodeState: Sendable {
 
     /// The node has sent something.
     func heard() { signs.add(1, ordering: .relaxed) }
+
+    func foundSilent() { signsAtSilence.store(signCount, ordering: .relaxed) }
+
+    /// It is ejected because it did not answer, and has sent nothing since.
+    var isSilent: Bool { isEjected && signsAtSilence.load(ordering: .relaxed) == signCount }
 
     /// How often the node has sent something.
     var signCount: UInt64 { signs.load(ordering: .relaxed) }

@@ -62,6 +62,7 @@ package final class NodeTable: Sendable {
     /// A request to the node failed by its fault.
     package func failed(_ node: NodeState, isSilence: Bool, now: UInt64) {
         node.countFailure()
+        if isSilence { node.foundSilent() }
         let isOutlier = !isSilence && isOutlier(node, now: now / 1000)
         change(node, now: now) { ejection in
             ejection.failed(isSilence: isSilence, now: now / 1000)

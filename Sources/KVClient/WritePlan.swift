@@ -104,7 +104,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             return ask(node, path, context)
         }
         if last.isUnderWay {
-            let isSilent = context.route.nodes[0].isEjected
+            let isSilent = context.route.nodes[0].isSilent
             let patienceEnd = last.sentAt + (isSilent ? shortWait : attemptMilliseconds)
             if context.now < patienceEnd { return .wait(until: patienceEnd) }
             return wait(until: context.now + attemptMilliseconds, takesDetour: isSilent, context)

@@ -144,6 +144,17 @@ import Testing
         #expect(cluster.now == start + UInt64(wait + wait / 10), "the client knows that n1 is silent")
     }
 
+    /// A detour would bring it the same call once more.
+    @Test func anOverloadedPrimaryGetsNoDetour() throws {
+        let cluster = try cluster()
+        cluster.network.script("n1", .fail(overloaded))
+        #expect(throws: CallFailure.self) { try cluster.set("v", timeout: 200) }
+        try #require(cluster.client.nodes.isEjected("n1"))
+        cluster.network.script("n1", .serveLate(100))
+        try cluster.set("v")
+        #expect(cluster.network.arrivals.allSatisfy { $0.node == "n1" })
+    }
+
     @Test func aMemberThatDoesNotForwardIsPassedOver() throws {
         let cluster = try cluster()
         for behaviour in [.hang, .fail(notReady)] as [TestNetwork.Behaviour] {

@@ -352,7 +352,7 @@ import Testing
                 view: view
             )
             let output = OutputBuffer(capacity: 1024)
-            ResponseWriter().error(header.requestID, sent, to: output)
+            ResponseFrames().error(header.requestID, sent, to: output)
             peer.send(Array(output.bytes))
         }
         let connections = connect(server)
