@@ -63,7 +63,10 @@ let package = Package(
         // Layer 3
         .target(
             name: "KVService",
-            dependencies: ["KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVLog"],
+            dependencies: [
+                "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVLog", "CKeyValueProto",
+                "CProtobufC",
+            ],
             swiftSettings: settings
         ),
         .target(name: "KVClient", dependencies: ["KVCore", "KVWire", "KVSharding"], swiftSettings: settings),

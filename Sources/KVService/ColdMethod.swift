@@ -14,8 +14,6 @@ struct ColdMethod: Sendable {
         case small
         /// A key too, or something of each shard.
         case medium
-        /// Records: as much as a frame.
-        case records
     }
 
     private let size: Size
@@ -41,7 +39,6 @@ struct ColdMethod: Sendable {
             switch size {
             case .small: 2048
             case .medium: 64 << 10 + limits.maxKeyBytes
-            case .records: Int.max
             }
         guard request.payload.count > maxBytes else { return }
         let message = "request too large: \(request.payload.count) bytes (limit \(maxBytes) for this method)"
@@ -51,8 +48,11 @@ struct ColdMethod: Sendable {
     /// The handlers by their methods' full names. A method new in kv.proto needs a line here and nothing in the
     /// transport.
     private static let byName: [String: ColdMethod] = [
-        "kv.Kv.GetShardContents": ColdMethod { (handler, frame, now, output) throws(RPCError) in
-            try handler.contents(GetShardContentsRequest(decoding: frame.payload), frame.requestID, now: now)
+        "kv.Kv.GetShardContents": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
+            try handler.contents(frame, now: now, output)
+        },
+        "kv.Kv.RaiseVersions": unary { (handler, request: RaiseVersionsRequest, now) throws(RPCError) in
+            try handler.node.raiseVersions(request)
         },
         "kv.Kv.GetStatus": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             _ = try GetStatusRequest(decoding: frame.payload)
@@ -70,28 +70,17 @@ struct ColdMethod: Sendable {
         "kv.Peer.Introduce": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try IntroduceRequest(decoding: frame.payload)
             let response = try handler.introduce(request, connection: frame.connection)
-            handler.writer.response(frame.requestID, response, to: output)
+            handler.frames.response(frame.requestID, response, to: output)
             return nil
         },
         "kv.Peer.Heartbeat": unary(.medium) { (handler, request: HeartbeatRequest, now) in handler.heartbeat(request) },
-        "kv.Peer.Store": ColdMethod(.records) { (handler, frame, now, output) throws(RPCError) in
-            handler.store(try StoreRequest(decoding: frame.payload), frame, now: now, output)
-            return nil
-        },
-        "kv.Peer.Resolve": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
-            handler.resolve(try ResolveRequest(decoding: frame.payload), in: frame)
-            return nil
-        },
         "kv.Peer.Gather": unary(.medium) { (handler, request: GatherRequest, now) throws(RPCError) in
             try handler.gather(request, now: now)
-        },
-        "kv.Peer.Copy": unary(.medium) { (handler, request: CopyRequest, now) throws(RPCError) in
-            try handler.copy(request, now: now)
         },
     ]
 
     /// The methods that `NodeHandler` answers in batches.
-    private static let hot: Set<Method> = [.get, .set, .delete]
+    private static let hot: Set<Method> = [.get, .set, .delete, .replicateSet, .passOn, .store]
 
     /// The handler of every method of the generated service descriptors that is not of the hot path. A method without
     /// one is our bug, found when the first handler is made.
@@ -110,7 +99,7 @@ struct ColdMethod: Sendable {
     ) -> ColdMethod {
         ColdMethod(size) { (handler, frame, now, output) throws(RPCError) in
             let response = try body(handler, Request(decoding: frame.payload), now)
-            handler.writer.response(frame.requestID, response, to: output)
+            handler.frames.response(frame.requestID, response, to: output)
             return nil
         }
     }

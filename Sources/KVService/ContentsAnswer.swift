@@ -2,22 +2,28 @@ import KVCore
 import KVStorage
 import KVWire
 
-/// A page of a shard's records, or all of them, in steps.
+/// A page of a shard's records, or all of them, in steps. Clients and servers that copy the shard (S8) ask alike.
+///
+/// A page is a read: it leaves when its newest record is committed (S4).
 final class ContentsAnswer: LongAnswer {
     private static let maxPageBytes = 4 << 20
-    /// A page ends after so many steps, even if it is empty. Others wait while it is sent.
-    private static let maxPageSteps = 4
+    /// What a record takes in a response beside its key and value, at most.
+    private static let recordBytes = 48
 
     private let handler: NodeHandler
     private let request: GetShardContentsRequest
-    private let requestID: UInt32
-    /// Of the shard's stores.
+    /// Without its payload.
+    private let frame: RequestFrame
+    private let store: ShardStore
+    /// Of the shard's replica.
     private let generation: UInt64
     private let first: ScanCursor
     /// Nil = the shard's end is reached.
     private var cursor: ScanCursor?
     private var bytesLeft: Int
+    /// A page ends after some steps, even if it is empty. Others wait while it is sent.
     private var stepsLeft: Int
+    private var newest = Version.none
     /// The page was too large, and is written again with one record.
     private var isRetry = false
     /// Where the response begins in the output.
@@ -26,77 +32,114 @@ final class ContentsAnswer: LongAnswer {
     init(
         _ handler: NodeHandler,
         _ request: GetShardContentsRequest,
-        _ requestID: UInt32,
+        _ frame: RequestFrame,
+        store: ShardStore,
         generation: UInt64,
         from cursor: ScanCursor
     ) {
         self.handler = handler
         self.request = request
-        self.requestID = requestID
+        self.frame = frame
+        self.store = store
         self.generation = generation
         first = cursor
         self.cursor = cursor
+        let pageSteps = request.copy == nil ? 4 : 8
         (bytesLeft, stepsLeft) =
-            request.maxPageBytes == 0 ? (.max, .max) : (min(request.maxPageBytes, Self.maxPageBytes), Self.maxPageSteps)
+            request.maxPageBytes == 0 ? (.max, .max) : (min(request.maxPageBytes, Self.maxPageBytes), pageSteps)
     }
+
+    private var isOfDisk: Bool { request.copy?.part == .disk }
 
     func step(now: UInt64, output: OutputBuffer) -> Bool {
-        let maxPayloadBytes = handler.node.limits.maxPayloadBytes
-        var page =
-            start.map { ContentsPage(continuing: $0, in: output, maxPayloadBytes: maxPayloadBytes) }
-            ?? ContentsPage(to: output, maxPayloadBytes: maxPayloadBytes)
-        start = page.start
-        guard let cursor, bytesLeft > 0, stepsLeft > 0 else {
-            let token = cursor.map { PageToken(incarnation: handler.node.process, store: generation, cursor: $0) }
-            page.finish(requestID, nextPageToken: token?.bytes ?? [], load: handler.writer.takeLoad())
-            return true
+        if start == nil {
+            start = output.count
+            handler.frames.beginFrame(in: output)
         }
         do throws(RPCError) {
-            guard scan(from: cursor, now: now, into: &page) else { throw handler.stale(request.shard) }
-            if page.isTooLarge { try retry(page) }
+            guard let position = cursor, bytesLeft > 0, stepsLeft > 0 else {
+                try finish(now: now, output)
+                return true
+            }
+            let part = try scan(from: position, now: now)
+            let bytes = part.values.reduce(output.count - start!) {
+                $0 + $1.key.count + $1.value.count + Self.recordBytes
+            }
+            // The repeated fields of messages that follow each other are put together.
+            if bytes + 128 <= handler.limits.maxPayloadBytes { part.append(to: output) } else { try retry(output) }
             return false
         } catch {
-            page.discard()
-            handler.writer.error(requestID, error, to: output)
+            if let start { output.truncate(to: start) }
+            handler.frames.error(frame.requestID, error, to: output)
             return true
         }
     }
 
-    /// Appends what one step may look at. Returns false if the store is gone.
-    private func scan(from position: ScanCursor, now: UInt64, into page: inout ContentsPage) -> Bool {
-        handler.withStores {
-            guard handler.node.generation(of: request.shard) == generation,
-                let store = handler.node.table[request.shard].store?.takeUnretainedValue()
-            else { return false }
-            var byteCount = 0
-            cursor = store.scan(
-                from: position,
-                maxBytes: bytesLeft,
-                budget: NodeHandler.stepBudget,
-                withTombstones: request.withTombstones,
-                now: now
-            ) {
-                byteCount += $0.key.count + $0.value.count
-                page.append(
-                    key: $0.key,
-                    value: $0.value,
-                    version: $0.version,
-                    expiresAt: $0.expiresAt,
-                    kind: $0.kind,
-                    now: now
-                )
+    /// The records that one step may look at.
+    private func scan(from position: ScanCursor, now: UInt64) throws(RPCError) -> GetShardContentsResponse {
+        var part = GetShardContentsResponse()
+        let buckets = request.copy.flatMap { $0.buckets.isEmpty ? nil : BucketSet(bits: $0.buckets) }
+        let clock = isOfDisk ? handler.node.surroundings.wall : now
+        let budget = request.copy == nil ? NodeHandler.stepBudget : 16 * NodeHandler.stepBudget
+        let isThere = handler.withStores {
+            guard isStillThere else { return false }
+            cursor = store.scan(from: position, maxBytes: bytesLeft, budget: budget) { record in
+                // That a record is left out depends on it too.
+                newest = max(newest, record.version)
+                if let copy = request.copy {
+                    guard record.version > copy.since, buckets.map({ store.isInBuckets(record.key, $0) }) ?? true
+                    else { return false }
+                } else if record.kind != .live || record.isExpired(at: now) {
+                    return false
+                }
+                part.values.append(ShardValue(record, now: clock))
+                bytesLeft -= record.key.count + record.value.count
+                return true
             }
-            bytesLeft -= byteCount
-            stepsLeft -= 1
             return true
         }
+        guard isThere else { throw handler.stale(request.shard) }
+        stepsLeft -= 1
+        return part
+    }
+
+    private var isStillThere: Bool {
+        let current =
+            isOfDisk
+            ? handler.node.log?.found(request.shard) : handler.table.store(request.shard)?.takeUnretainedValue()
+        return current === store
     }
 
     /// A page ends with the record that fills it. If that record is very large, it gets a page of its own.
-    private func retry(_ page: ContentsPage) throws(RPCError) {
+    private func retry(_ output: OutputBuffer) throws(RPCError) {
         if request.maxPageBytes == 0 { throw handler.tooLarge(request.shard) }
         if isRetry { throw RPCError(.internal, "a record of shard \(request.shard) is larger than a response can be") }
-        page.discard()
-        (isRetry, start, cursor, bytesLeft, stepsLeft) = (true, nil, first, 1, Self.maxPageSteps)
+        output.truncate(to: start!)
+        (isRetry, start, cursor, bytesLeft, stepsLeft) = (true, nil, first, 1, 4)
+    }
+
+    private func finish(now: UInt64, _ output: OutputBuffer) throws(RPCError) {
+        guard isStillThere else { throw handler.stale(request.shard) }
+        let token = cursor.map { PageToken(incarnation: handler.node.process, store: generation, cursor: $0) }
+        var end = GetShardContentsResponse(nextPageToken: token?.bytes ?? [])
+        if request.copy != nil { (end.horizon, end.wallMilliseconds) = (store.horizon, handler.node.surroundings.wall) }
+        end.append(to: output)
+        handler.frames.endFrame(frame.requestID, from: start!, in: output)
+        if isOfDisk { return }
+        handler.holdPage(frame, from: start!, in: output, of: request.shard, generation, until: newest, now: now)
+    }
+}
+
+extension ShardValue {
+    /// A copy of a record in memory.
+    /// - Parameter now: by the clock of its deadline.
+    init(_ record: RecordView, now: UInt64) {
+        self.init(
+            key: Array(record.key),
+            value: Array(record.value),
+            ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: now),
+            version: record.version,
+            kind: record.kind
+        )
     }
 }

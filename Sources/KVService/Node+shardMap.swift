@@ -1,3 +1,4 @@
+import KVCore
 import KVSharding
 import KVWire
 import Synchronization
@@ -17,7 +18,7 @@ extension Node {
         return GetShardMapResponse(
             json: json(of: map, epoch),
             epoch: epoch,
-            views: map.shards.compactMap { view(of: $0) }.filter { $0.number > 0 }
+            views: map.shards.compactMap { directory.view(of: $0) }.filter { $0.number > 0 }
         )
     }
 
@@ -30,10 +31,28 @@ extension Node {
     }
 
     func view(_ request: GetViewRequest) throws(RPCError) -> View {
-        guard isShard(request.shard) else {
-            throw RPCError(.invalidArgument, "there is no shard \(request.shard): the cluster has \(shardCount)")
+        try check(shard: request.shard)
+        return directory.view(of: request.shard) ?? View(shard: request.shard, number: 0, members: [])
+    }
+
+    /// View numbers count the seconds since 2026 at first. No backup is more than some years ahead of them.
+    func raiseVersions(_ request: RaiseVersionsRequest) throws(RPCError) -> RaiseVersionsResponse {
+        try check(shard: request.shard)
+        let (view, isPrimary) = withStream(request.shard) { ($0.view, $0.role.isPrimary) }
+        guard isPrimary else { throw Refusal.wrongView(shard: request.shard).error(method: .raiseVersions, node: self) }
+        if view > request.above.view { return RaiseVersionsResponse() }
+        let limit = Version(
+            view: min(1 << 31, ShardView.firstNumber(wallMilliseconds: surroundings.wall) + 1 << 28),
+            count: 0
+        )
+        guard request.above < limit else {
+            throw RPCError(
+                .invalidArgument,
+                "version too large: \(request.above) (limit \(limit)); check the server's clock"
+            )
         }
-        return view(of: request.shard) ?? View(shard: request.shard, number: 0, members: [])
+        step(.raiseView(shard: request.shard, above: request.above.view))
+        throw directory.notReady(request.shard)
     }
 
     func recover(_ request: RecoverRequest) -> RecoverResponse {

@@ -1,63 +1,76 @@
+import KVCore
 import KVStorage
 import KVWire
 import Synchronization
 
-/// Changes of the table. Only the coordinator's decisions make them, one at a time; requests go on meanwhile.
+/// The node's replicas begin, change and end. Only the coordinator decides that; requests go on meanwhile.
 extension Node {
-    /// How far a writer's clock may be ahead of this one, for its writes to count as older than the loss of a shard's
-    /// records.
-    private static let clockToleranceMilliseconds: UInt64 = 600_000
+    /// For threads without a handler: runs `body` under the shard's lock.
+    func withStream<Result>(_ shard: Int, _ body: (inout ShardStream) -> Result) -> Result {
+        let (result, loops) = table.withStream(shard, body)
+        if loops != 0 { inboxes.tell(loops, of: shard) }
+        return result
+    }
+
+    /// For threads without a handler.
+    var context: StreamContext {
+        StreamContext(now: surroundings.now, appender: log.map { .passUnretained($0.appender) })
+    }
+
+    /// Counts the replicas that the node has had of a shard, so that a place in one is not taken for one in another.
+    func generation(of shard: Int) -> UInt64 { withStream(shard) { $0.generation } }
 
     /// Begins to have a replica of a shard: empty, or with what was on the disk.
-    func host(_ shard: Int, fromDisk: Bool, afterLoss: Bool) {
-        precondition(table[shard] == .absent, "a shard has one store")
+    func host(_ shard: Int, fromDisk: Bool) {
         let found = fromDisk ? log?.found(shard) : nil
-        let store = found ?? ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
-        if afterLoss {
-            // R4: what had taken effect before the loss must not do so again when its client repeats it.
-            store.raiseDroppedTime(to: (surroundings.wall + Self.clockToleranceMilliseconds) << 16)
-        }
-        advanceGeneration(of: shard)
-        table[shard] = ShardWord(store, ReplicaRole())
-        _ = Unmanaged.passRetained(store)
+        let old = replace(
+            shard,
+            with: found ?? ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
+        )
+        precondition(old == nil, "a shard has one store")
         // Only now, so that a checkpoint meets it in one of the two places.
         if found != nil { log?.removeFound(shard) } else { whenKept(shard, since: diskLosses) { _ in } }
     }
 
     /// Changes what requests may do. When this returns, none acts by what held before.
     func publish(_ shard: Int, _ publication: Publication) {
-        setPublication(of: shard, publication)
-        guard let store = table[shard].store?.takeUnretainedValue() else { return }
-        table.setView(of: shard, publication.view)
-        if publication.role.isPrimary && !table[shard].isPrimary {
-            // What other primaries sent is refused by now, and nothing comes through this one yet.
-            reigns.withLock { $0[shard - 1] = Reign(began: surroundings.now, newestTime: store.newestTime) }
+        directory.set(publication, of: shard)
+        let context = context
+        let store = withStream(shard) { stream in
+            if stream.store != nil { stream.take(publication, context) }
+            return stream.store
         }
-        table[shard] = ShardWord(store, publication.role)
-        store.fence()
-    }
-
-    /// A reign begins with its first write, so that also what was sent to the last primary shortly before can be told
-    /// from it. Called before a write of which an earlier attempt is in doubt: those come first. No stripe is locked.
-    func delayReign(of shard: Int, _ store: ShardStore) {
-        let reign = reign(of: shard)
-        let now = surroundings.now
-        guard now < reign.began + 1000, store.newestTime == reign.newestTime else { return }
-        reigns.withLock { reigns in
-            if reigns[shard - 1] == reign { reigns[shard - 1].began = now }
-        }
+        store?.fence()
     }
 
     /// Ends the replica of a shard. Its records are freed by and by, in `NodeHandler.maintain`.
     func drop(_ shard: Int) {
-        guard let store = table[shard].store?.takeRetainedValue() else { return }
-        table.setReadsUntil(shard, 0)
-        table.setView(of: shard, 0)
-        table[shard] = .absent
-        // A request that found the store before notices under its stripe's lock that the table has changed.
+        table.gate(shard).pointee.readsUntil.store(0, ordering: .relaxed)
+        guard let store = replace(shard, with: nil) else { return }
+        // A read that found the store before notices under its stripe's lock that the table has changed.
         store.fence()
         reclamation.retire(store)
         log?.outdate(shard)
+    }
+
+    /// - Returns: the store that the shard had.
+    private func replace(_ shard: Int, with store: ShardStore?) -> ShardStore? {
+        withStream(shard) { stream in
+            let (old, gate, generation, loops) = (stream.store, stream.gate, stream.generation + 1, stream.loops)
+            stream = ShardStream(
+                shard: shard,
+                settings: table.settings,
+                gate: gate,
+                generation: generation,
+                store: store
+            )
+            let address = store.map { UInt(bitPattern: Unmanaged.passUnretained($0).toOpaque()) } ?? 0
+            gate.pointee.store.store(address, ordering: .sequentiallyConsistent)
+            // S4: the loops give up what they hold for the old replica.
+            stream.loops = loops
+            stream.loops.tellWaiting()
+            return old
+        }
     }
 
     func forgetDisk(_ shard: Int) {
@@ -67,14 +80,31 @@ extension Node {
         log.outdate(shard)
     }
 
-}
+    /// What time does to the streams.
+    func tickStreams() {
+        let context = context
+        table.settings.wallAhead.store(surroundings.wall &- context.now, ordering: .relaxed)
+        let keepsHouse = context.now >= housekeepingAt.load(ordering: .relaxed)
+        if keepsHouse { housekeepingAt.store(context.now + Housekeeping.period, ordering: .relaxed) }
+        for shard in 1...shardCount where table.store(shard) != nil {
+            if table.gate(shard).pointee.hasWitnessed.load(ordering: .relaxed) { passOnOverdueSets(of: shard) }
+            guard keepsHouse else { continue }
+            let usedUpView = withStream(shard) { stream in
+                stream.keepHouse(context)
+                return stream.needsNewView ? stream.view : nil
+            }
+            if let usedUpView { step(.raiseView(shard: shard, above: usedUpView)) }
+        }
+    }
 
-/// A time in which a node has been the primary of a shard.
-struct Reign: Equatable {
-    /// By the steady clock, in milliseconds.
-    var began: UInt64 = 0
-    /// The greatest `Version.time` of the records that it began with.
-    var newestTime: UInt64 = .max
+    /// S11: the answers do not count, because only the stream lets a witness forget a Set.
+    private func passOnOverdueSets(of shard: Int) {
+        guard let primary = directory.view(of: shard)?.members.first?.node else { return }
+        let now = surroundings.now
+        for request in withStream(shard, { $0.overdueSets(now: now, retryAt: now + times.silence) }) {
+            surroundings.send(PassOnRequest(request), to: primary, timeoutMilliseconds: UInt32(times.silence)) { _ in }
+        }
+    }
 }
 
 extension ShardStore {

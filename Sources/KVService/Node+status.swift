@@ -73,7 +73,7 @@ extension Node {
 
     /// Adds what the shard holds. To be called where no store is released.
     func measure(_ status: inout ShardStatus) {
-        guard let statistics = table[status.shard].store?.takeUnretainedValue().statistics else { return }
+        guard let statistics = table.store(status.shard)?.takeUnretainedValue().statistics else { return }
         status.keys = UInt64(statistics.liveCount)
         status.bytes = UInt64(statistics.liveBytes)
         status.tombstones = UInt64(statistics.tombstoneCount)

@@ -9,7 +9,7 @@ import Synchronization
 /// One server of the cluster without its sockets: the shards that it has replicas of, and all that it answers.
 ///
 /// Requests come in through handlers, one for each thread (`makeHandler`). Which replicas there are, and what they may
-/// do, is decided by the node's `ReplicationCoordinator`; requests only read the outcome, three words in `table`.
+/// do, is decided by the node's `ReplicationCoordinator`; requests only read the outcome, in `table` and `directory`.
 package final class Node: Sendable {
     package let name: String
     /// Tells the processes apart that the node has had; random.
@@ -24,7 +24,7 @@ package final class Node: Sendable {
     package let registry: String
     let startedAt: UInt64
     let times: ReplicationTimes
-    let ablations: Set<Ablation>
+    let ablations: Ablations
     let copyOptions: CopyOptions
 
     /// Nil = the node keeps its records in memory only.
@@ -43,27 +43,12 @@ package final class Node: Sendable {
     let condition = Mutex(Condition())
     let report: @Sendable (ReplicationEvent) -> Void
     let replication: Mutex<ReplicationCoordinator>
-    private let publications: Mutex<[Publication?]>
-    let reigns: Mutex<[Reign]>
+    let directory: ShardDirectory
+    let forwarder: Forwarder
+    let inboxes = LoopInboxes()
     let pacer: Mutex<CopyPacer>
-    /// What is on its way to other replicas.
-    let broadcastBytes = Atomic(0)
-    /// Of the writes that it is forwarding.
-    let forwardedWrites = Account()
-    /// Of the questions under way and their readers, and of the values that they wait for.
-    let waiters = Account()
-    let awaitedValues = Account()
-    let underWay = Mutex(Broadcasts())
-    /// The questions under way.
-    let questions = Mutex<[Question: Question.Waiters]>([:])
-    /// The forwarded writes that wait for a primary's answer, by their numbers.
-    let attempts = Mutex<[ForwardedWrite.Route: [UInt64: ForwardedWrite.Attempt]]>([:])
-    /// Numbers the readers and the attempts.
-    let waitCount = Atomic<UInt64>(0)
-    /// For writes that are forwarded to another node.
-    let stamper: Mutex<VersionStamper>
-    private let handlerCount = Atomic<Int>(0)
-    private let generations: Mutex<[UInt64]>
+    /// When the streams next forget what is old.
+    let housekeepingAt = Atomic<UInt64>(0)
     private let meters = Mutex<[RequestMeter]>([])
     /// The map that was last given to a client, and its epoch.
     let mapJSON = Mutex<(epoch: UInt64, text: [UInt8])>((0, []))
@@ -109,7 +94,7 @@ package final class Node: Sendable {
         registry: String = "",
         times: ReplicationTimes = ReplicationTimes(),
         copyOptions: CopyOptions = CopyOptions(),
-        ablations: Set<Ablation> = [],
+        ablations: Ablations = [],
         bucketCount: Int? = nil,
         log: RecordLog? = nil,
         found: FoundRecords? = nil,
@@ -144,27 +129,34 @@ package final class Node: Sendable {
                 now: startedAt
             )
         )
-        publications = Mutex(Array(repeating: nil, count: cluster.shardCount))
-        reigns = Mutex(Array(repeating: Reign(), count: cluster.shardCount))
-        generations = Mutex(Array(repeating: 0, count: cluster.shardCount))
-        stamper = Mutex(VersionStamper(writer: VersionStamper.writer(0, of: process)))
+        directory = ShardDirectory(node: name, shardCount: cluster.shardCount)
+        forwarder = Forwarder(
+            directory: directory,
+            surroundings: surroundings,
+            times: times,
+            client: Self.randomNumber(1, of: process) | 1 << 63,
+            limitBytes: pool.limitBytes == 0 ? 256 << 20 : max(1 << 20, pool.limitBytes / 8)
+        )
         pacer = Mutex(CopyPacer(bytesPerSecond: copyOptions.bytesPerSecond))
         readSection = Mutex(reclamation.makeReadSection())
-        table = ShardTable(shardCount: cluster.shardCount)
+        let settings = StreamSettings(
+            pool: pool,
+            log: self.log,
+            ablations: ablations,
+            seed: Self.randomNumber(0, of: process),
+            shardCount: cluster.shardCount,
+            limits: limits
+        )
+        settings.wallAhead.store(surroundings.wall &- startedAt, ordering: .relaxed)
+        table = ShardTable(shardCount: cluster.shardCount, settings: settings)
     }
 
-    deinit {
-        for shard in 1...shardCount { table[shard].store?.release() }
-        table.deallocate()
-    }
+    deinit { table.deallocate() }
 
     /// A handler for one thread; the thread calls its `maintain`, which does that thread's share of the background
     /// work.
     /// - Parameter answers: takes what comes later than its batch.
-    package func makeHandler(answers: any LateAnswers) -> NodeHandler {
-        let index = handlerCount.add(1, ordering: .relaxed).oldValue
-        return NodeHandler(node: self, index: index, answers: answers)
-    }
+    package func makeHandler(answers: any LateAnswers) -> NodeHandler { NodeHandler(node: self, answers: answers) }
 
     /// For one thread.
     func makeMeter() -> RequestMeter {
@@ -176,33 +168,22 @@ package final class Node: Sendable {
     /// What was answered since the start, by method.
     package var requestTotals: [RequestMeter.Total] { RequestMeter.totals(meters.withLock(\.self)) }
 
-    /// How many threads share the background work.
-    var maintainers: Int { max(1, handlerCount.load(ordering: .relaxed)) }
-
     func isShard(_ number: Int) -> Bool { number >= 1 && number <= shardCount }
 
-    /// Where the requests for a shard go; nil = the node does not know yet.
-    func publication(of shard: Int) -> Publication? { publications.withLock { $0[shard - 1] } }
-
-    /// The view and the other replicas of a shard; nil = this node is not its primary.
-    func followers(of shard: Int) -> (view: UInt64, others: [String])? {
-        publications.withLock { $0[shard - 1].flatMap { $0.role.isPrimary ? ($0.view, $0.others) : nil } }
+    func check(shard: Int) throws(RPCError) {
+        if !isShard(shard) {
+            throw RPCError(.invalidArgument, "there is no shard \(shard): the cluster has \(shardCount)")
+        }
     }
 
-    func setPublication(of shard: Int, _ publication: Publication) {
-        publications.withLock { $0[shard - 1] = publication }
+    /// One of a series of numbers that are as random as the process's own.
+    func randomNumber(_ index: UInt64) -> UInt64 { Self.randomNumber(index, of: process) }
+
+    private static func randomNumber(_ index: UInt64, of process: UInt64) -> UInt64 {
+        var random = SeededRandom(seed: process)
+        for _ in 0..<index { _ = random.next() }
+        return random.next()
     }
-
-    /// Since when the node has been the primary of a shard, or last was.
-    func reign(of shard: Int) -> Reign { reigns.withLock { $0[shard - 1] } }
-
-    /// The newest view that the node knows.
-    func view(of shard: Int) -> View? { publication(of: shard)?.redirect }
-
-    /// Counts the stores that a shard has had, so that a place in one of them is not taken for one in another.
-    func generation(of shard: Int) -> UInt64 { generations.withLock { $0[shard - 1] } }
-
-    func advanceGeneration(of shard: Int) { generations.withLock { $0[shard - 1] += 1 } }
 
     /// For threads without a handler: runs `body`, which is short, where no store that it finds in the table is
     /// released.

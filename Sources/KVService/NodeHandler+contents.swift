@@ -2,42 +2,124 @@ import KVCore
 import KVStorage
 import KVWire
 
+/// GetShardContents.
 extension NodeHandler {
     /// The work of one step of an answer, in nanoseconds by estimate: others wait for so long.
     static let stepBudget = 4000
 
-    /// Answers one page of a shard's records, or all of them.
-    func contents(
+    /// - Returns: what writes the page; nil = the answer is in `output`, or comes later.
+    func contents(_ frame: RequestFrame, now: UInt64, _ output: OutputBuffer) throws(RPCError) -> ContentsAnswer? {
+        let request = try GetShardContentsRequest(decoding: frame.payload)
+        let shard = request.shard
+        func refusal(_ refusal: Refusal) -> RPCError { refusal.error(method: .getShardContents, node: node) }
+        guard node.isShard(shard) else { throw refusal(.notHosted(shard: shard)) }
+        if request.copy != nil, !mayCall(.store, frame.connection) { throw refusal(.notPeer) }
+        var (store, generation, view, isMember) = withStream(shard) {
+            ($0.store, $0.generation, $0.view, $0.role.isMember)
+        }
+        if request.copy?.part == .disk {
+            guard let found = node.log?.found(shard) else {
+                // "Nothing" would be a loss.
+                if node.log?.isTaken(shard) == true { throw node.directory.notReady(shard) }
+                frames.response(frame.requestID, GetShardContentsResponse(), to: output)
+                return nil
+            }
+            (store, generation) = (found, 0)
+        } else if let copy = request.copy {
+            // R9: only a member that knows the joining replica.
+            guard isMember, view >= copy.view || node.ablations.contains(.copyView) else {
+                throw node.directory.notReady(shard)
+            }
+        } else if !table.hasLease(shard, now: now) {
+            guard frame.isRouted else {
+                throw store == nil ? refusal(.notHosted(shard: shard)) : node.directory.notReady(shard)
+            }
+            if let other = forward(frame, of: shard, answerBytes: request.maxPageBytes, now: now) {
+                throw refusal(other)
+            }
+            return nil
+        }
+        guard let store else { throw node.directory.notReady(shard) }
+        let cursor = try cursor(request.pageToken, of: shard, generation: generation)
+        if request.copy?.part == .digests || request.copy?.part == .calls {
+            answerWithoutRecords(request, frame, cursor: cursor, generation: generation, now: now, output)
+            return nil
+        }
+        if request.maxPageBytes == 0 && store.statistics.liveBytes > limits.maxPayloadBytes { throw tooLarge(shard) }
+        let bare = RequestFrame(
+            method: frame.method,
+            requestID: frame.requestID,
+            timeoutMilliseconds: frame.timeoutMilliseconds,
+            payload: UnsafeRawBufferPointer(start: nil, count: 0),
+            connection: frame.connection
+        )
+        return ContentsAnswer(self, request, bare, store: store, generation: generation, from: cursor)
+    }
+
+    /// The digests, or a part of the call table. The cursor of a part has its index and the number of parts.
+    private func answerWithoutRecords(
         _ request: GetShardContentsRequest,
-        _ requestID: UInt32,
+        _ frame: RequestFrame,
+        cursor: ScanCursor,
+        generation: UInt64,
+        now: UInt64,
+        _ output: OutputBuffer
+    ) {
+        var response = GetShardContentsResponse()
+        response.wallMilliseconds = node.surroundings.wall
+        let last = withStream(request.shard) { stream in
+            if request.copy?.part == .digests {
+                response.digests = stream.store?.allDigests ?? []
+                return stream.last
+            }
+            let count =
+                cursor.position > 0
+                ? Int(clamping: cursor.position) : stream.calls.partCount(partBytes: stream.settings.messageBytes / 4)
+            response.calls = stream.calls.part(Int(cursor.stripe), of: count)
+            if Int(cursor.stripe) + 1 < count {
+                let next = ScanCursor(stripe: cursor.stripe &+ 1, position: UInt64(count))
+                response.nextPageToken = PageToken(incarnation: node.process, store: generation, cursor: next).bytes
+            }
+            return stream.last
+        }
+        let start = output.count
+        frames.response(frame.requestID, response, to: output)
+        holdPage(frame, from: start, in: output, of: request.shard, generation, until: last, now: now)
+    }
+
+    /// S4: takes a page back from the end of `output`, unless its replica has committed `version`.
+    func holdPage(
+        _ frame: RequestFrame,
+        from start: Int,
+        in output: OutputBuffer,
+        of shard: Int,
+        _ generation: UInt64,
+        until version: Version,
         now: UInt64
-    ) throws(RPCError) -> ContentsAnswer {
-        let generation = node.isShard(request.shard) ? node.generation(of: request.shard) : 0
-        let word = node.isShard(request.shard) ? node.table[request.shard] : .absent
-        guard let store = word.store?.takeUnretainedValue() else {
-            throw Refusal.notHosted(shard: request.shard).error(method: .getShardContents, node: node, now: now)
+    ) {
+        let mayLeave = withStream(shard) {
+            $0.generation == generation && (version <= $0.commit || !$0.keeps(.holdPage))
         }
-        if !word.isMember {
-            throw Refusal.notReady(shard: request.shard).error(method: .getShardContents, node: node, now: now)
+        if mayLeave { return }
+        guard held.pointee.bytes(of: shard, .commit) < table.settings.shareBytes else {
+            output.truncate(to: start)
+            return frames.error(frame.requestID, Overload.error, to: output)
         }
-        let cursor = try cursor(request.pageToken, of: request.shard, generation: generation)
-        if request.maxPageBytes == 0 && store.statistics.liveBytes > node.limits.maxPayloadBytes {
-            throw tooLarge(request.shard)
-        }
-        return ContentsAnswer(self, request, requestID, generation: generation, from: cursor)
+        hold(frame, from: start, in: output, of: shard, generation, until: version, .commit, now: now)
+        look(at: shard)
     }
 
     func tooLarge(_ shard: Int) -> RPCError {
         RPCError(
             .resourceExhausted,
             "shard \(shard) is larger than a response can be "
-                + "(\(node.limits.maxPayloadBytes) bytes): ask for it in pages (max_page_bytes)",
+                + "(\(limits.maxPayloadBytes) bytes): ask for it in pages (max_page_bytes)",
             reason: .tooLarge
         )
     }
 
     /// Where a page begins.
-    func cursor(_ pageToken: [UInt8], of shard: Int, generation: UInt64) throws(RPCError) -> ScanCursor {
+    private func cursor(_ pageToken: [UInt8], of shard: Int, generation: UInt64) throws(RPCError) -> ScanCursor {
         if pageToken.isEmpty { return .start }
         guard let token = PageToken(pageToken) else {
             throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page")

@@ -1,27 +1,60 @@
+import KVCore
+import KVStorage
+import KVWire
+
+/// Background work: it frees dropped shards, removes old tombstones, and at a primary ends the values that are due.
 extension NodeHandler {
     /// The work of freeing dropped shards in one slice, in nanoseconds by estimate.
     private static let releaseBudget = 100_000
+    /// The keys that one slice ends.
+    private static let maxExpiredBytes = 1 << 20
 
     package func maintain(now: UInt64) -> Int {
         let isReleased = node.reclamation.release(budget: Self.releaseBudget)
+        if now >= trimAt {
+            held.pointee.trim()
+            trimAt = now + Housekeeping.period
+        }
         let pause = sweepIfDue(now: now)
+        // The pass has ended before, and new entries have to leave.
+        if !dueShards.isEmpty { answers.wake() }
         return isReleased ? pause : min(pause, 1)
     }
 
     private func sweepIfDue(now: UInt64) -> Int {
         if now < sweepDueAt { return Int(sweepDueAt - now) }
-        let maintainers = node.maintainers
+        let (loopCount, retention) = (node.inboxes.loopCount, node.tombstoneRetention(now: now))
         let pause = withStores {
-            sweeper.sweep(
-                shardCount: node.shardCount,
-                now: now,
-                tombstoneRetention: node.tombstoneRetention(now: now),
-                planning: index == 0 ? node.pool : nil
-            ) { shard in
-                shard % maintainers == index % maintainers ? node.table[shard].store : nil
+            sweeper.sweep(shardCount: node.shardCount, now: now, planning: index == 0 ? pool : nil) {
+                shard,
+                lag,
+                budget in
+                guard shard % loopCount == index, table.store(shard) != nil else { return nil }
+                return sweep(shard, retention: retention, lag: lag, budget: budget, now: now)
             }
         }
         sweepDueAt = now + UInt64(pause)
         return pause
+    }
+
+    private func sweep(_ shard: Int, retention: UInt64, lag: UInt64, budget: Int, now: UInt64) -> SweepResult? {
+        let (store, removable, mayExpire) = withStream(shard) {
+            ($0.store, $0.removableTombstones, $0.role.isPrimary && $0.hasRoom)
+        }
+        var (keys, bytes) = ([[UInt8]](), 0)
+        let result = store?.sweep(
+            now: now,
+            tombstoneRetentionMilliseconds: retention,
+            removable: removable,
+            patienceMilliseconds: lag,
+            budget: budget
+        ) { key in
+            guard mayExpire, bytes < Self.maxExpiredBytes else { return false }
+            keys.append(Array(key))
+            bytes += key.count
+            return true
+        }
+        if !keys.isEmpty { withStream(shard) { $0.expire(keys, context(now)) } }
+        return result
     }
 }

@@ -22,18 +22,18 @@ final class StatusAnswer: LongAnswer {
         let node = handler.node
         guard let start else {
             start = output.count
-            handler.writer.beginFrame(in: output)
+            handler.frames.beginFrame(in: output)
             node.statusWithoutShards(now: now).append(to: output)
             return false
         }
         if shard > node.shardCount {
-            handler.writer.endFrame(requestID, from: start, in: output)
+            handler.frames.endFrame(requestID, from: start, in: output)
             return true
         }
         // Fields of a message may come in parts: those of a repeated one are put together.
         var part = GetStatusResponse()
         var budget = NodeHandler.stepBudget
-        while budget > 0, shard <= node.shardCount, let digest = finishDigest(now: now, &budget) {
+        while budget > 0, shard <= node.shardCount, let digest = finishDigest(&budget) {
             if var status = node.status(of: shard, now: now) {
                 handler.withStores { node.measure(&status) }
                 status.digest = digest
@@ -48,10 +48,10 @@ final class StatusAnswer: LongAnswer {
     }
 
     /// The digest of the current shard; nil = the budget ran out before.
-    private func finishDigest(now: UInt64, _ budget: inout Int) -> UInt64? {
-        var root = digest.take() ?? RootDigest(cutoff: now)
+    private func finishDigest(_ budget: inout Int) -> UInt64? {
+        var root = digest.take() ?? RootDigest()
         return handler.withStores {
-            guard let store = handler.node.table[shard].store?.takeUnretainedValue() else { return 0 }
+            guard let store = handler.node.table.store(shard)?.takeUnretainedValue() else { return 0 }
             if root.add(store, budget: &budget) { return root.value }
             digest = root
             return nil

@@ -13,7 +13,7 @@ struct Sweeper {
     private var slicesOfLastPass = 1
     private var passStartedAt: UInt64 = 0
     /// The last slice found many.
-    private var isRich = false
+    private var hasBacklog = false
 
     /// How long a tombstone is kept, in milliseconds: longer than a write can be under way.
     static let tombstoneRetentionMilliseconds: UInt64 = 60_000
@@ -26,21 +26,19 @@ struct Sweeper {
     private static let pauseMilliseconds = 20
     /// With the pass, the most by which records outlive their deadline in memory, unless too many are due. The longer,
     /// the less it costs where a few records expire all the time.
-    private static let patienceMilliseconds: UInt64 = 6000
+    private static let maxExpiryLag: UInt64 = 6000
     /// A slice with so many changes is not the last one with many, and what is due need not wait for more.
     private static let manyChanges = 64
 
     /// Does one slice and returns in how many milliseconds the next one is due; 0 = this one was not enough.
     /// - Parameters:
-    ///   - tombstoneRetention: how long a tombstone is kept, in milliseconds.
     ///   - pool: whose compaction this thread plans, once a pass; nil = another thread does.
-    ///   - store: the store of a shard, nil where this thread has nothing to do.
+    ///   - slice: sweeps a shard, as `ShardStore.sweep` does; nil where this thread has nothing to do.
     mutating func sweep(
         shardCount: Int,
         now: UInt64,
-        tombstoneRetention: UInt64 = Self.tombstoneRetentionMilliseconds,
         planning pool: MemoryPool?,
-        store: (Int) -> Unmanaged<ShardStore>?
+        slice: (_ shard: Int, _ lag: UInt64, _ budget: Int) -> SweepResult?
     ) -> Int {
         if slices == 0 {
             passStartedAt = now
@@ -50,23 +48,15 @@ struct Sweeper {
         let elapsed = Int(clamping: now - min(now, passStartedAt))
         var cost = 0
         var changes = 0
-        let patience = isRich ? 0 : Self.patienceMilliseconds
-        defer { isRich = changes >= Self.manyChanges }
+        let lag = hasBacklog ? 0 : Self.maxExpiryLag
+        defer { hasBacklog = changes >= Self.manyChanges }
         while shard <= shardCount {
             if cost >= Self.budget {
                 return changes >= Self.manyChanges ? 0 : pauseWithinPass(elapsed: elapsed)
             }
-            guard let store = store(shard) else {
+            guard let result = slice(shard, lag, Self.budget - cost) else {
                 shard += 1
                 continue
-            }
-            let result = store._withUnsafeGuaranteedRef {
-                $0.sweep(
-                    now: now,
-                    tombstoneRetentionMilliseconds: tombstoneRetention,
-                    patienceMilliseconds: patience,
-                    budget: Self.budget - cost
-                )
             }
             cost += result.cost
             changes += result.expired + result.dropped + result.moved

@@ -38,7 +38,7 @@ package final class GuardedHandler: RequestHandler {
     ) -> Int {
         let count = countAllowed(requests[...])
         guard count > 0 else {
-            handler.progress.pointee.lateBytes = 0
+            handler.lateBytes = 0
             answer(requests[0], to: output)
             return 1
         }
@@ -101,6 +101,8 @@ package final class GuardedHandler: RequestHandler {
         handler.ended(connection: connection)
     }
 
+    package func endPass(now: UInt64) -> Int { handler.endPass(now: now) }
+
     package func maintain(now: UInt64) -> Int { handler.maintain(now: now) }
 
     /// How many requests at the start need no word from here.
@@ -125,10 +127,10 @@ package final class GuardedHandler: RequestHandler {
             if let refusal = refusal(of: request) { throw refusal }
             try ColdMethod.check(request, .small, handler.node.limits)
             try authenticate(AuthenticateRequest(decoding: request.payload), request.connection)
-            handler.writer.response(request.requestID, AuthenticateResponse(), to: output)
+            handler.frames.response(request.requestID, AuthenticateResponse(), to: output)
         } catch {
             handler.note(refusal: error, of: request.method, in: rules)
-            handler.writer.error(request.requestID, error, to: output)
+            handler.frames.error(request.requestID, error, to: output)
         }
     }
 

@@ -19,8 +19,8 @@ extension Method {
         case .authenticate, .introduce: .nothing
         case .getStatus, .getShardMap, .getView: .anyPermission
         case .get, .getShardContents: .permission(.read)
-        case .set, .delete: .permission(.write)
-        case .heartbeat, .store, .resolve, .gather, .copy: .membership
+        case .set, .delete, .replicateSet, .raiseVersions: .permission(.write)
+        case .heartbeat, .store, .gather, .passOn: .membership
         case .recover: .permission(.administer)
         default: Method.all.contains { $0.method == self } ? .permission(.administer) : .nothing
         }

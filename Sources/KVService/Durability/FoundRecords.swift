@@ -8,8 +8,8 @@ package struct FoundRecords: Sendable {
     let stores: [Int: ShardStore]
     /// As the node registers it.
     package let disk: NodeRegistration.Disk
-    /// The greatest `Version.time` of all records.
-    let time: UInt64
+    /// For each shard, the newest version of its records.
+    let newestVersions: [Version]
 
     /// Live records by shard.
     package var liveCounts: [Int: Int] { stores.mapValues { $0.statistics.liveCount } }
@@ -29,12 +29,13 @@ package struct FoundRecords: Sendable {
         for (store, count) in zip(stores, NodeNote.numbers(recovery.hint(NodeNote.recordCounts) ?? [])) {
             store.expect(min(Int(clamping: count), recovery.bytes / 8))
         }
-        var time: UInt64 = 0
+        var newestVersions = [Version](repeating: .none, count: shardCount)
         // Their first reader is alone with the records, or compares them before.
         var loader = BulkLoader(stores: stores, pool: pool, now: now)
         while loader.isComplete,
             recovery.loadNext({ record in
-                time = max(time, record.version.time)
+                let index = Int(RoutingHash.fnv1(record.key)) % shardCount
+                newestVersions[index] = max(newestVersions[index], record.version)
                 loader.add(
                     key: record.key,
                     value: record.value,
@@ -46,10 +47,10 @@ package struct FoundRecords: Sendable {
         {}
         loader.finish()
         guard loader.isComplete else { throw .noMemory }
-        self.time = time
+        self.newestVersions = newestVersions
         let notes = recovery.notes
-        for (store, time) in zip(stores, NodeNote.numbers(notes[NodeNote.droppedTimes] ?? [])) {
-            store.raiseDroppedTime(to: time)
+        for (store, horizon) in zip(stores, NodeNote.numbers(notes[NodeNote.horizons] ?? [])) {
+            store.raiseHorizon(to: Version(rawValue: horizon))
         }
         let faults = recovery.report.faults
         disk = NodeRegistration.Disk(
@@ -57,7 +58,7 @@ package struct FoundRecords: Sendable {
             state: faults.isEmpty ? .whole : faults == [.incomplete] ? .incomplete : .damaged
         )
         self.stores = Dictionary(uniqueKeysWithValues: stores.enumerated().map { ($0.offset + 1, $0.element) })
-            .filter { $0.value.statistics != ShardStatistics() || $0.value.droppedTime > 0 }
+            .filter { $0.value.statistics != ShardStatistics() || !$0.value.horizon.isNone }
     }
 }
 

@@ -1,3 +1,4 @@
+import KVCore
 import KVLog
 import KVSharding
 import KVStorage
@@ -54,7 +55,7 @@ extension Node {
             }
             do throws(DiskError) {
                 if try !advance(&run!, log) { return true }
-                log.records.setNote(NodeNote.droppedTimes, to: NodeNote.bytes(droppedTimes(log)))
+                log.records.setNote(NodeNote.horizons, to: NodeNote.bytes(horizons(log)))
                 try run!.files.finish()
                 log.checkpointEnded(run!.number, isComplete: true)
             } catch {
@@ -100,7 +101,7 @@ extension Node {
         guard !outdated.isEmpty, let map = replication.withLock({ $0.map }) else { return false }
         let isForeign = { (shard: Int) in !map.members(of: shard).contains(self.name) }
         return outdated.contains(where: isForeign)
-            && !(1...shardCount).contains { table[$0].storeAddress != 0 && isForeign($0) }
+            && !(1...shardCount).contains { table.store($0) != nil && isForeign($0) }
     }
 
     /// About what the records take on the disk. The keys of tombstones are not counted anywhere, so they are guessed.
@@ -121,7 +122,7 @@ extension Node {
     private func sums(_ log: NodeLog, _ amount: (ShardStatistics) -> Int) -> [Int] {
         (1...shardCount).map { shard in
             withStores {
-                [log.found(shard), table[shard].store?.takeUnretainedValue()]
+                [log.found(shard), table.store(shard)?.takeUnretainedValue()]
                     .reduce(0) { sum, store in sum + (store.map { amount($0.statistics) } ?? 0) }
             }
         }
@@ -131,7 +132,7 @@ extension Node {
     private func advance(_ run: inout CheckpointRun, _ log: NodeLog) throws(DiskError) -> Bool {
         if !run.files.hasRoom { try run.files.write() }
         let next = withStores { () -> ScanCursor? in
-            let store = run.isOfTable ? table[run.shard].store?.takeUnretainedValue() : log.found(run.shard)
+            let store = run.isOfTable ? table.store(run.shard)?.takeUnretainedValue() : log.found(run.shard)
             if run.cursor == .start { run.store = store }
             // What has come into another store since is in the log behind the checkpoint's beginning.
             guard let store, store === run.store else { return nil }
@@ -142,12 +143,10 @@ extension Node {
                 }
             }
             return store.scan(from: run.cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
+                // What was found has its deadlines by the wall clock already.
+                let deadline = run.isOfTable ? log.byWallClock($0.expiresAt) : $0.expiresAt
                 run.appender.append(
-                    key: $0.key,
-                    value: $0.value,
-                    version: $0.version,
-                    expiresAt: onDisk($0.expiresAt),
-                    kind: $0.kind
+                    LogRecord(key: $0.key, value: $0.value, version: $0.version, deadline: deadline, kind: $0.kind)
                 )
                 return true
             }
@@ -160,11 +159,14 @@ extension Node {
         return run.shard > shardCount
     }
 
-    /// By shard, of the tombstones that the checkpoint lacks (R11).
-    private func droppedTimes(_ log: NodeLog) -> [UInt64] {
+    /// By shard, of the tombstones that the checkpoint lacks.
+    private func horizons(_ log: NodeLog) -> [UInt64] {
         withStores {
             (1...shardCount).map { shard in
-                max(log.found(shard)?.droppedTime ?? 0, table[shard].store?.takeUnretainedValue().droppedTime ?? 0)
+                max(
+                    log.found(shard)?.horizon.rawValue ?? 0,
+                    table.store(shard)?.takeUnretainedValue().horizon.rawValue ?? 0
+                )
             }
         }
     }
@@ -174,8 +176,8 @@ extension Node {
 enum NodeNote {
     /// The last one that wrote to the disk.
     static let incarnation = "incarnation"
-    /// The greatest time of all tombstones that went, for each shard.
-    static let droppedTimes = "dropped-times"
+    /// The version of each shard's newest removed tombstone.
+    static let horizons = "horizons"
     /// About how many records each shard has.
     static let recordCounts = "record-counts"
 

@@ -21,21 +21,14 @@ extension Node {
         return reason == nil
     }
 
-    /// A deadline as the disk keeps it.
-    @inline(__always)
-    func onDisk(_ deadline: UInt64) -> UInt64 { deadline == 0 ? 0 : log?.byWallClock(deadline) ?? deadline }
-
-    /// Answers when the record is on this node's disk.
-    func finish(
-        _ address: ReplyAddress,
-        _ response: MutationResponse,
-        _ appender: LogAppender?,
-        _ ordinal: UInt64
-    ) {
-        guard let log, let appender else { return address.send(response) }
-        log.whenDurable(appender, ordinal) { isDurable in
-            if isDurable { address.send(response) } else { address.send(.notDurable) }
+    /// Flushes the entries of some replicas, notes that in their streams, and then calls back.
+    func flush(_ flushes: [ShardFlush], _ completion: @escaping @Sendable () -> Void) {
+        @Sendable func end(isDurable: Bool) {
+            for flush in flushes { withStream(flush.shard) { $0.end(flush, isDurable: isDurable) } }
+            completion()
         }
+        guard let log else { return end(isDurable: false) }
+        log.whenFlushed(lossCount: flushes.compactMap(\.lossCount).min() ?? diskLosses, end)
     }
 
     /// How often this node's disk has dropped records.
@@ -55,7 +48,7 @@ extension Node {
     }
 
     /// How far a disk may be behind before tombstones wait for it.
-    private static let patienceMilliseconds: UInt64 = 10_000
+    private static let maxDiskLag: UInt64 = 10_000
 
     /// How long tombstones stay at least: until they are on the disks of all replicas, and no checkpoint needs them.
     func tombstoneRetention(now: UInt64) -> UInt64 {
@@ -63,7 +56,7 @@ extension Node {
         if ablations.contains(.tombstones) { return retention }
         let behind = max(log?.unflushed(now: now) ?? 0, othersUnflushed.load(ordering: .relaxed))
         let checkpoint = log.map { now - min(now, $0.checkpointStart) } ?? 0
-        return max(retention + checkpoint, behind + Self.patienceMilliseconds)
+        return max(retention + checkpoint, behind + Self.maxDiskLag)
     }
 
     /// What is wrong with the disk, in words; nil = nothing.

@@ -6,13 +6,6 @@ import Synchronization
 
 /// The node's records on their way to its disk, and what its disk held at the start.
 final class NodeLog: Sendable {
-    /// An answer that waits until its record is on the disk.
-    private struct Waiting: Sendable {
-        let appender: LogAppender
-        let ordinal: UInt64
-        let completion: @Sendable (_ isDurable: Bool) -> Void
-    }
-
     /// What waits until all is on the disk that was in the log before.
     private struct Barrier: Sendable {
         /// Nil = whatever the log has besides. Otherwise no outdated record of this shard may be left.
@@ -27,7 +20,6 @@ final class NodeLog: Sendable {
     }
 
     private struct State {
-        var waiting: [Waiting] = []
         var barriers: [Barrier] = []
         var flushCount = 0
         /// The flushes that have failed in a row.
@@ -51,8 +43,8 @@ final class NodeLog: Sendable {
     let isDurableByDefault: Bool
     /// Of what the disk held at the start, something was missing.
     let hasFoundLess: Bool
-    /// The greatest `Version.time` of what the disk held at the start.
-    let foundTime: UInt64
+    /// The newest version that the disk held at the start, for each shard.
+    private let foundVersions: [Version]
     /// For threads without a handler, which take turns (`Node.withStores`).
     let appender: LogAppender
     let checkpoint = Mutex<CheckpointRun?>(nil)
@@ -80,7 +72,7 @@ final class NodeLog: Sendable {
         self.records = records
         self.isDurableByDefault = isDurableByDefault
         hasFoundLess = found.map { $0.disk.state != .whole } ?? false
-        foundTime = found?.time ?? 0
+        foundVersions = found?.newestVersions ?? []
         appender = records.makeAppender()
         state = Mutex(State(found: found?.stores ?? [:]))
         completeAt = Atomic(now)
@@ -88,20 +80,6 @@ final class NodeLog: Sendable {
 
     /// - Parameter wakeUp: called when something waits for the disk.
     func onWaiting(_ wakeUp: (@Sendable () -> Void)?) { state.withLock { $0.wakeUp = wakeUp } }
-
-    /// Calls back after the flush that covers a record, or when none is to be expected.
-    func whenDurable(
-        _ appender: LogAppender,
-        _ ordinal: UInt64,
-        _ completion: @escaping @Sendable (_ isDurable: Bool) -> Void
-    ) {
-        let wakeUp = state.withLock { state in
-            state.waiting.append(Waiting(appender: appender, ordinal: ordinal, completion: completion))
-            defer { state.isFlushWanted = true }
-            return state.isFlushWanted ? nil : state.wakeUp
-        }
-        wakeUp?()
-    }
 
     /// Calls back after the next flush that covers all that is in the log now.
     /// - Parameters:
@@ -117,7 +95,8 @@ final class NodeLog: Sendable {
             state.barriers.append(
                 Barrier(shard: shard, flushCount: flushCount, lossCount: lossCount, completion: completion)
             )
-            return state.wakeUp
+            defer { state.isFlushWanted = true }
+            return state.isFlushWanted && shard == nil ? nil : state.wakeUp
         }
         wakeUp?()
     }
@@ -131,25 +110,15 @@ final class NodeLog: Sendable {
         }
         let isFlushed = records.flush(now: now)
         if records.state == .healthy { completeAt.store(now, ordering: .relaxed) }
-        let (answers, barriers) = state.withLock { state in
+        let barriers = state.withLock { state in
             state.failureCount = isFlushed ? 0 : state.failureCount + 1
-            let isGivenUp = state.failureCount >= Self.maxFailures
-            var answers: [(Waiting, Bool)] = []
-            state.waiting.removeAll { waiting in
-                switch waiting.appender.durability(of: waiting.ordinal) {
-                case .pending where !isGivenUp: return false
-                case .durable: answers.append((waiting, waiting.ordinal > 0))
-                case .lost, .pending: answers.append((waiting, false))
-                }
-                return true
-            }
+            guard isFlushed || state.failureCount >= Self.maxFailures else { return [Barrier]() }
             let outdated = state.outdated
             let isOver = { (barrier: Barrier) in barrier.flushCount < number && !barrier.needsCheckpoint(outdated) }
             let barriers = state.barriers.filter(isOver)
             state.barriers.removeAll(where: isOver)
-            return (answers, barriers)
+            return barriers
         }
-        for (waiting, isDurable) in answers { waiting.completion(isDurable) }
         let lossCount = records.lossCount
         for barrier in barriers { barrier.completion(isFlushed && barrier.lossCount == lossCount) }
     }
@@ -167,12 +136,14 @@ final class NodeLog: Sendable {
     }
 
     func byWallClock(_ deadline: UInt64) -> UInt64 {
-        UInt64(max(1, Int64(min(deadline, TimeToLive.latest)) + wallAhead.load(ordering: .relaxed)))
+        deadline == 0 ? 0 : UInt64(max(1, Int64(min(deadline, TimeToLive.latest)) + wallAhead.load(ordering: .relaxed)))
     }
 
     // MARK: What the disk held
 
     func found(_ shard: Int) -> ShardStore? { state.withLock { $0.found[shard] } }
+
+    func newestFound(_ shard: Int) -> Version { shard <= foundVersions.count ? foundVersions[shard - 1] : .none }
 
     func removeFound(_ shard: Int) {
         state.withLock { state in
@@ -222,19 +193,5 @@ final class NodeLog: Sendable {
             return state.wakeUp
         }
         wakeUp?()
-    }
-}
-
-extension LogAppender {
-    /// A record as it was put into its table.
-    @discardableResult
-    func append(
-        key: UnsafeRawBufferPointer,
-        value: UnsafeRawBufferPointer,
-        version: Version,
-        expiresAt: UInt64,
-        kind: RecordKind
-    ) -> UInt64 {
-        append(LogRecord(key: key, value: value, version: version, deadline: kind == .live ? expiresAt : 0, kind: kind))
     }
 }

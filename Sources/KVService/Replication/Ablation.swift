@@ -1,15 +1,7 @@
-/// Rules of docs/replication.md left out, to prove that the tests would notice.
+/// A rule of docs/replication.md left out, to prove that the tests would notice.
 package enum Ablation: String, Sendable, CaseIterable {
     /// R1: every connection may send what servers send.
     case membership
-    /// R2: a replica stores whatever view a record is meant for.
-    case oneView = "one-view"
-    /// R4: any newer record counts as one that came after the call of a retried write began.
-    case reign
-    /// R5: a member answers with records that not all replicas have.
-    case committed
-    /// R6: a new primary decides before it has asked the others.
-    case gather
     /// R7: members read without a lease.
     case lease
     /// R7: a grant counts from its arrival.
@@ -24,14 +16,81 @@ package enum Ablation: String, Sendable, CaseIterable {
     case regrant
     /// R9: a joining replica copies from a member that does not know it.
     case copyView = "copy-view"
+    /// R9: a returning replica leaves records on its disk that were never committed.
+    case suspects
+    /// R10: whatever a node finds on its disk counts, also what an earlier process left there.
+    case diskIncarnation = "disk-incarnation"
     /// R12: a process starts without asking the running ones.
     case admission
     /// R14: a replica joins before its disk has what it copied, and nothing else.
     case kept
-    /// R10: whatever a node finds on its disk counts, also what an earlier process left there.
-    case diskIncarnation = "disk-incarnation"
     /// R14: tombstones go though a disk may have what they hide.
     case tombstones
-    /// The last write to arrive wins, whatever its version.
-    case versions
+    /// R14: a durable write waits only for the primary's disk.
+    case flushed
+    /// S1: a write whose condition fails makes no entry.
+    case entryForEveryWrite = "entry-for-every-write"
+    /// S1: each replica ends a value by its own clock.
+    case primaryExpires = "primary-expires"
+    /// S2: a replica applies an entry behind a gap.
+    case inOrder = "in-order"
+    /// S2: a replica applies the entries of any view.
+    case oneView = "one-view"
+    /// S3: the commit does not wait for joining replicas.
+    case joiningCounts = "joining-counts"
+    /// S4: the answer to a write, a read, a repeated call or a page leaves at once.
+    case holdWrite = "hold-write"
+    case holdRead = "hold-read"
+    case holdRetry = "hold-retry"
+    case holdPage = "hold-page"
+    /// S5: a repeated call is executed again.
+    case callTable = "call-table"
+    /// S5: a joining replica does not copy the call table.
+    case copyCalls = "copy-calls"
+    /// S5: a call that the table has forgotten counts as new.
+    case floor
+    /// S5: after a loss the floor begins at 0.
+    case lossFloor = "loss-floor"
+    /// S6: a witness reads a key that it witnesses.
+    case witnessRead = "witness-read"
+    /// S6: a primary without a lease answers reads without an empty entry.
+    case emptyEntry = "empty-entry"
+    /// S7: a new primary orders before it has asked the others.
+    case gather
+    /// S8: a joining replica does not skip to a greater commit.
+    case skipAhead = "skip-ahead"
+    /// S8: a joining replica copies before its stream has begun.
+    case streamFirst = "stream-first"
+    /// S8: a joining replica removes tombstones.
+    case joinerTombstones = "joiner-tombstones"
+    /// S9: a joining replica becomes a member as soon as it has all pages.
+    case caughtUp = "caught-up"
+    /// S10: a witness takes a Set of any view.
+    case witnessView = "witness-view"
+    /// S10: a witness takes a second Set of a key.
+    case witnessConflict = "witness-conflict"
+    /// S12: a new primary forgets what it has witnessed.
+    case replay
+    /// S12: it executes a client's later call first.
+    case replayOrder = "replay-order"
+}
+
+/// The rules that a node leaves out. Only a build for tests, which defines `ABLATIONS`, can leave one out.
+package struct Ablations: Sendable, Hashable, ExpressibleByArrayLiteral {
+    #if ABLATIONS
+        private let rules: [Ablation]
+
+        package init(_ rules: some Sequence<Ablation>) { self.rules = Array(rules) }
+
+        package func contains(_ rule: Ablation) -> Bool { !rules.isEmpty && rules.contains(rule) }
+    #else
+        package init(_ rules: some Sequence<Ablation>) {
+            precondition(Array(rules).isEmpty, "this build keeps all rules: build it with SHARDKV_ABLATIONS=1")
+        }
+
+        @inline(__always)
+        package func contains(_ rule: Ablation) -> Bool { false }
+    #endif
+
+    package init(arrayLiteral rules: Ablation...) { self.init(rules) }
 }

@@ -6,12 +6,6 @@ package import KVWire
 /// Decides whether a new process may register. It has no memory, so it asks the running servers and its disk whether
 /// the registry tells the truth (R12), and whether its node runs already (R10).
 package struct Admission: Sendable {
-    /// Servers from before the views name no cluster, and cannot work beside newer ones.
-    package static let howToUpgrade = """
-        servers from before release 0.1.0 cannot run beside newer ones: write the data out with shardkv contents, \
-        stop all servers, and start all with the new release
-        """
-
     private let node: String
     private let registry: String
     private let entries: [RegistryEntry]
@@ -27,7 +21,6 @@ package struct Admission: Sendable {
 
     /// Why the process must not start, by a running server's first frame; nil = it may.
     package func objection(of hello: Hello) -> String? {
-        if hello.cluster.isEmpty { return "\(hello.node) is too old; \(Self.howToUpgrade)" }
         let cluster = entries.first { $0.key == "cluster" }.flatMap { ClusterIdentity(json: $0.value) }
         guard hello.cluster == cluster?.name else {
             let isLost = cluster == nil && hello.registry == Self.hash(ofRegistry: registry)

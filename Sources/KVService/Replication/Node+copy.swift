@@ -4,203 +4,6 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// Takes records over from other replicas, page by page: all of them when it joins (R9), those that may not be
-/// committed when it becomes the primary (R6).
-extension Node {
-    private static let sliceBudget = 300_000
-
-    /// The store that a copy fills, by its number: a later one gets nothing of it.
-    private struct Target {
-        let shard: Int
-        let generation: UInt64
-    }
-
-    func copy(_ shard: Int, joined: UInt64, from source: String) {
-        let target = Target(shard: shard, generation: generation(of: shard))
-        let losses = diskLosses
-        condition.withLock { $0.copies[shard] = CopyProgress(source: source, startedAt: surroundings.now) }
-        let page = CopyPage(shard: shard, view: joined, maxPageBytes: copyOptions.pageBytes)
-        @Sendable func ask(_ page: CopyPage, _ take: @escaping @Sendable (Result<CopyResponse, RPCError>) -> Void) {
-            surroundings.send(CopyRequest(page), to: source, timeoutMilliseconds: UInt32(times.bulk)) { result in
-                let result = self.take(result, into: target)
-                guard case .success(let response) = result else { return take(result) }
-                let bytes = response.records.reduce(0) { $0 + $1.bytes }
-                let pause = self.pacer.withLock { $0.pause(after: bytes, now: self.surroundings.now) }
-                if pause == 0 { return take(result) }
-                self.surroundings.after(milliseconds: pause) { take(result) }
-            }
-        }
-        @Sendable func end(_ result: Result<Void, RPCError>) {
-            condition.withLock { $0.copies[shard] = nil }
-            guard case .success = result else {
-                step(.copied(shard: shard, joined: joined, result))
-                return
-            }
-            whenKept(shard, since: losses) { isKept in
-                let dropped = RPCError(.dataLoss, "the disk of \(self.name) has dropped records of the copy")
-                self.step(.copied(shard: shard, joined: joined, isKept ? result : .failure(dropped)))
-            }
-        }
-        if let log, let found = log.found(shard) {
-            return DifferenceCopy(self, log, shard, found, ask: ask, end: end).run(page)
-        }
-        @Sendable func copy(_ page: CopyPage) {
-            ask(page) { result in
-                switch result {
-                case .failure(let error): end(.failure(error))
-                case .success(let response) where response.nextPageToken.isEmpty: end(.success(()))
-                case .success(let response):
-                    var page = page
-                    page.pageToken = response.nextPageToken
-                    copy(page)
-                }
-            }
-        }
-        copy(page)
-    }
-
-    func gather(_ shard: Int, view: UInt64, from name: String, isOfDisk: Bool) {
-        if name == self.name { return mergeFound(shard, view: view) }
-        let target = Target(shard: shard, generation: generation(of: shard))
-        let losses = diskLosses
-        @Sendable func askPage(_ token: [UInt8], isLarge: Bool = false) {
-            let page = CopyPage(
-                shard: shard,
-                view: view,
-                pageToken: token,
-                maxPageBytes: copyOptions.pageBytes,
-                isOfDisk: isOfDisk
-            )
-            let timeout = UInt32(isLarge ? times.bulk : times.silence)
-            surroundings.send(GatherRequest(page), to: name, timeoutMilliseconds: timeout) { result in
-                switch self.take(result, into: target) {
-                case .success(let response) where !response.nextPageToken.isEmpty: askPage(response.nextPageToken)
-                case .success where isOfDisk:
-                    self.whenKept(shard, since: losses) {
-                        self.step(.gathered(shard: shard, view: view, node: name, isDone: $0))
-                    }
-                case .success: self.step(.gathered(shard: shard, view: view, node: name, isDone: true))
-                case .failure(let error) where error.reason == .indeterminate && !isLarge: askPage(token, isLarge: true)
-                case .failure: self.step(.gathered(shard: shard, view: view, node: name, isDone: false))
-                }
-            }
-        }
-        askPage([])
-    }
-
-    /// What is left of this node's own disk, where the replica did not begin with it.
-    private func mergeFound(_ shard: Int, view: UInt64, from cursor: ScanCursor = .start) {
-        var response = CopyResponse(records: [])
-        var next: ScanCursor?
-        let target = Target(shard: shard, generation: generation(of: shard))
-        let found = log?.found(shard)
-        if let found {
-            next = found.scan(from: cursor, maxBytes: copyOptions.pageBytes, budget: Self.sliceBudget) {
-                response.records.append(Record($0, now: surroundings.now))
-                return true
-            }
-            response.droppedTime = found.droppedTime
-        }
-        let isDone: Bool = if case .success = take(.success(response), into: target) { true } else { false }
-        if let next, isDone {
-            return surroundings.after(milliseconds: 1) { self.mergeFound(shard, view: view, from: next) }
-        }
-        if isDone, let found {
-            log?.removeFound(shard)
-            reclamation.retire(found)
-        }
-        whenKept(shard, since: diskLosses) { _ in
-            self.step(.gathered(shard: shard, view: view, node: self.name, isDone: isDone))
-        }
-    }
-
-    /// Merges a page: the greatest version of each key stays.
-    private func take(_ result: Result<CopyResponse, RPCError>, into target: Target) -> Result<CopyResponse, RPCError> {
-        guard case .success(let response) = result else { return result }
-        let now = surroundings.now
-        let error = withStores { () -> RPCError? in
-            guard generation(of: target.shard) == target.generation,
-                let store = table[target.shard].store?.takeUnretainedValue()
-            else { return RPCError(.cancelled, "the replica has ended") }
-            store.raiseDroppedTime(to: response.droppedTime)
-            for record in response.records where !merge(record, into: store, now: now) {
-                return RPCError(
-                    .resourceExhausted,
-                    "the memory limit of \(pool.limitBytes) bytes is reached: raise --max-memory",
-                    reason: .memoryFull
-                )
-            }
-            return nil
-        }
-        if let error { return .failure(error) }
-        condition.withLock { condition in
-            condition.copies[target.shard]?.keys += response.records.count
-            condition.copies[target.shard]?.bytes += response.records.reduce(0) { $0 + $1.bytes }
-        }
-        return result
-    }
-
-    /// - Returns: false = there is no memory for it.
-    private func merge(_ record: Record, into store: ShardStore, now: UInt64) -> Bool {
-        record.key.withUnsafeBytes { key in
-            record.value.withUnsafeBytes { value in
-                // R13: the replicas of a full shard may hold a little more than the limit, and so may this one.
-                let isRoom = !record.isCommitted || pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
-                let hash = pool.hash(key)
-                let stripe = store.stripe(hash)
-                stripe.lock()
-                defer { stripe.unlock() }
-                return merge(record, key, value, hash, stripe, ignoresLimit: isRoom, log?.appender, now: now)
-            }
-        }
-    }
-
-    /// The same where the stripe is locked.
-    /// - Returns: false = there is no memory for it.
-    func merge(
-        _ record: Record,
-        _ key: UnsafeRawBufferPointer,
-        _ value: UnsafeRawBufferPointer,
-        _ hash: UInt64,
-        _ stripe: Stripe,
-        ignoresLimit: Bool,
-        _ appender: LogAppender?,
-        now: UInt64
-    ) -> Bool {
-        let expiresAt = TimeToLive.deadline(
-            stamped: record.expiresAt,
-            ttlMilliseconds: record.ttlMilliseconds,
-            now: now
-        )
-        let outcome = stripe.merge(
-            key: key,
-            hash: hash,
-            fingerprint: RoutingHash.fingerprint(key),
-            value: value,
-            version: record.version,
-            expiresAt: expiresAt,
-            kind: record.kind,
-            isPending: !record.isCommitted,
-            ignoresLimit: ignoresLimit,
-            now: now
-        )
-        switch outcome {
-        case .outOfMemory: return false
-        case .superseded: return true
-        // Again: an earlier attempt may not have got to the disk.
-        case .stored, .unchanged:
-            appender?.append(
-                key: key,
-                value: value,
-                version: record.version,
-                expiresAt: onDisk(expiresAt),
-                kind: record.kind
-            )
-            return true
-        }
-    }
-}
-
 /// How far a copy is.
 struct CopyProgress {
     let source: String
@@ -209,19 +12,240 @@ struct CopyProgress {
     var bytes = 0
 }
 
-extension Record {
-    /// A copy of a record in memory; a live one whose deadline has passed is one that expired.
-    init(_ view: RecordView, withValue: Bool = true, now: UInt64) {
-        let isExpired = view.kind == .live && TimeToLive.isExpired(deadline: view.expiresAt, now: now)
-        self.init(
-            key: Array(view.key),
-            value: isExpired || !withValue ? [] : Array(view.value),
-            version: view.version,
-            ttlMilliseconds: isExpired || view.kind != .live
-                ? 0 : TimeToLive.remainingMilliseconds(deadline: view.expiresAt, now: now),
-            expiresAt: view.expiresAt,
-            kind: isExpired ? .expired : view.kind,
-            isCommitted: !view.isPending
+/// Fills one replica from another node, page by page, with GetShardContents. A later replica of the shard gets nothing
+/// of it.
+struct ShardCopier: Sendable {
+    typealias Completion = @Sendable (Result<Void, RPCError>) -> Void
+
+    let node: Node
+    let shard: Int
+    let generation: UInt64
+    let source: String
+    /// The source must know this view.
+    let view: UInt64
+
+    /// The work of one slice over local records, in nanoseconds by estimate.
+    static let sliceBudget = 300_000
+
+    init(_ node: Node, shard: Int, from source: String, view: UInt64) {
+        self.node = node
+        self.shard = shard
+        self.source = source
+        self.view = view
+        generation = node.generation(of: shard)
+    }
+
+    /// Asks for all pages of a part, and merges them.
+    /// - Parameter visit: sees each page after it is merged.
+    func copy(
+        _ part: ShardCopy,
+        from token: [UInt8] = [],
+        visit: @escaping @Sendable (GetShardContentsResponse) -> Void = { _ in },
+        _ completion: @escaping Completion
+    ) {
+        let request = GetShardContentsRequest(
+            shard: shard,
+            pageToken: token,
+            maxPageBytes: node.copyOptions.pageBytes,
+            copy: part
         )
+        node.surroundings.send(request, to: source, timeoutMilliseconds: UInt32(node.times.bulk)) { result in
+            do throws(RPCError) {
+                let page = try result.get()
+                try take(page)
+                visit(page)
+                let bytes = page.values.reduce(0) { $0 + $1.key.count + $1.value.count }
+                node.condition.withLock { condition in
+                    condition.copies[shard]?.keys += page.values.count
+                    condition.copies[shard]?.bytes += bytes
+                }
+                @Sendable func next() {
+                    guard !page.nextPageToken.isEmpty else { return completion(.success(())) }
+                    copy(part, from: page.nextPageToken, visit: visit, completion)
+                }
+                let pause =
+                    part.part == .disk ? 0 : node.pacer.withLock { $0.pause(after: bytes, now: node.surroundings.now) }
+                if pause == 0 { next() } else { node.surroundings.after(milliseconds: pause, next) }
+            } catch { completion(.failure(error)) }
+        }
+    }
+
+    /// Merges a page: the greater version of a key wins.
+    func take(_ page: GetShardContentsResponse) throws(RPCError) {
+        if !page.calls.isEmpty {
+            let isMerged = node.withStream(shard) { stream in
+                guard stream.generation == generation else { return false }
+                defer { stream.releaseWitnessed() }
+                return page.calls.withUnsafeBytes { stream.calls.merge($0) }
+            }
+            guard isMerged else { throw .replicaEnded }
+        }
+        let (context, pool) = (node.context, node.pool)
+        let isStored = withStore { store in
+            store.raiseHorizon(to: page.horizon)
+            return page.values.allSatisfy { value in
+                // R13: the replicas of a full shard may hold a little more than the limit, and so may this one.
+                let hasRoom = pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
+                return put(value, in: store, ignoresLimit: hasRoom, context)
+            }
+        }
+        guard let isStored else { throw .replicaEnded }
+        if isStored { return }
+        let message = "the memory limit of \(pool.limitBytes) bytes is reached: raise --max-memory"
+        throw RPCError(.resourceExhausted, message, reason: .memoryFull)
+    }
+
+    /// False = there is no memory for it.
+    func put(_ value: ShardValue, in store: ShardStore, ignoresLimit: Bool, _ context: StreamContext) -> Bool {
+        let deadline = TimeToLive.deadline(ttlMilliseconds: max(0, value.ttlMillisecondsRemaining), now: context.now)
+        return value.key.withUnsafeBytes { key in
+            value.value.withUnsafeBytes { bytes in
+                var record = StreamEntry.Record(key: key)
+                if value.kind == .live {
+                    record = .init(key: key, value: bytes, deadline: min(deadline, TimeToLive.latest), kind: .live)
+                }
+                return node.table.settings.put(record, value.version, in: store, ignoresLimit: ignoresLimit, context)
+            }
+        }
+    }
+
+    /// Nil = the replica has ended.
+    func withStore<Result>(_ body: (ShardStore) -> Result) -> Result? {
+        node.withStores { node.withStream(shard) { $0.generation == generation ? $0.store : nil }.map(body) }
+    }
+
+    /// Goes on as soon as the stream has come so far. Fails if that takes long: the coordinator tries again.
+    func wait(
+        until isReached: @escaping @Sendable (borrowing ShardStream) -> Bool,
+        since start: UInt64? = nil,
+        _ completion: @escaping Completion
+    ) {
+        let (now, start) = (node.surroundings.now, start ?? node.surroundings.now)
+        switch node.withStream(shard, { $0.generation == generation ? isReached($0) : nil }) {
+        case nil: completion(.failure(.replicaEnded))
+        case true?: completion(.success(()))
+        case false? where now > start + node.times.silence:
+            completion(.failure(RPCError(.unavailable, "the primary's stream does not arrive", reason: .notReady)))
+        case false?:
+            node.surroundings.after(milliseconds: 2 + (now - start) / 2) {
+                wait(until: isReached, since: start, completion)
+            }
+        }
+    }
+
+    /// Runs steps one after the other, until one fails.
+    static func run(_ steps: ArraySlice<@Sendable (@escaping Completion) -> Void>, _ completion: @escaping Completion) {
+        guard let step = steps.first else { return completion(.success(())) }
+        step { result in
+            if case .success = result { run(steps.dropFirst(), completion) } else { completion(result) }
+        }
+    }
+}
+
+extension RPCError {
+    static let replicaEnded = RPCError(.cancelled, "the replica has ended")
+}
+
+extension Node {
+    /// S8, S9: a joining replica gets the stream, then the records and the calls, and then catches up.
+    func copy(_ shard: Int, joined: UInt64, from source: String) {
+        let copier = ShardCopier(self, shard: shard, from: source, view: joined)
+        let losses = diskLosses
+        condition.withLock { $0.copies[shard] = CopyProgress(source: source, startedAt: surroundings.now) }
+        let pages: [@Sendable (@escaping ShardCopier.Completion) -> Void] = [
+            { copier.wait(until: { !$0.last.isNone || !$0.keeps(.streamFirst) }, $0) },
+            { [self] next in
+                guard let log, let found = log.found(shard) else {
+                    return copier.copy(ShardCopy(part: .records, view: joined), next)
+                }
+                DifferenceCopy(copier, log, found).run(next)
+            },
+            { [self] next in
+                if ablations.contains(.copyCalls) { return next(.success(())) }
+                copier.copy(ShardCopy(part: .calls, view: joined), next)
+            },
+            { [self] next in
+                whenKept(shard, since: losses) { isKept in
+                    self.withStream(shard) { if $0.generation == copier.generation { $0.hasAllPages = isKept } }
+                    next(
+                        isKept
+                            ? .success(())
+                            : .failure(RPCError(.dataLoss, "the disk of \(self.name) has dropped records of the copy"))
+                    )
+                }
+            },
+        ]
+        let steps =
+            (withStream(shard) { $0.hasAllPages } ? [] : pages) + [{ copier.wait(until: { $0.isCaughtUp }, $0) }]
+        ShardCopier.run(steps[...]) { [self] result in
+            condition.withLock { $0.copies[shard] = nil }
+            step(.copied(shard: shard, joined: joined, result))
+        }
+    }
+
+    // MARK: A new primary
+
+    func gather(_ shard: Int, view: UInt64, from name: String, isOfDisk: Bool) {
+        let copier = ShardCopier(self, shard: shard, from: name, view: view)
+        let losses = diskLosses
+        @Sendable func end(_ isDone: Bool) { step(.gathered(shard: shard, view: view, node: name, isDone: isDone)) }
+        guard isOfDisk else { return gatherTail(copier, end) }
+        @Sendable func keep(_ result: Result<Void, RPCError>) {
+            if case .success = result { whenKept(shard, since: losses, end) } else { end(false) }
+        }
+        if name == self.name { mergeFound(copier, keep) } else { copier.copy(ShardCopy(part: .disk, view: view), keep) }
+    }
+
+    /// S7. An answer counts only in the view that it was given in, and before this replica orders.
+    private func gatherTail(_ copier: ShardCopier, isLarge: Bool = false, _ end: @escaping @Sendable (Bool) -> Void) {
+        let (after, entry) = withStream(copier.shard) { ($0.last, $0.publication?.viewEntry) }
+        let request = GatherRequest(
+            shard: copier.shard,
+            view: copier.view,
+            after: after,
+            views: entry.map { [$0] } ?? []
+        )
+        surroundings.send(request, to: copier.source, timeoutMilliseconds: UInt32(isLarge ? times.bulk : times.silence))
+        {
+            [self] result in
+            guard case .success(let response) = result else {
+                guard case .failure(let error) = result, error.reason == .indeterminate, !isLarge else {
+                    return end(false)
+                }
+                return gatherTail(copier, isLarge: true, end)
+            }
+            let context = context
+            let isTaken = withStream(copier.shard) { stream in
+                guard stream.generation == copier.generation, stream.view == copier.view, !stream.role.isPrimary
+                else { return false }
+                return response.entries.withUnsafeBytes { entries in
+                    guard StreamEntry.check(entries) else { return false }
+                    stream.extend(entries, shift: ClockShift(theirs: response.now, ours: context.now), context)
+                    return entries.isEmpty || stream.last > after
+                }
+            }
+            if isTaken, !response.entries.isEmpty { gatherTail(copier, end) } else { end(isTaken) }
+        }
+    }
+
+    /// R10: what is left of this node's own disk, where the replica did not begin with it.
+    private func mergeFound(
+        _ copier: ShardCopier,
+        from cursor: ScanCursor = .start,
+        _ end: @escaping ShardCopier.Completion
+    ) {
+        guard let log, let found = log.found(copier.shard) else { return end(.success(())) }
+        var page = GetShardContentsResponse()
+        page.horizon = found.horizon
+        let wall = surroundings.wall
+        let next = found.scan(from: cursor, maxBytes: copyOptions.pageBytes, budget: ShardCopier.sliceBudget) {
+            page.values.append(ShardValue($0, now: wall))
+            return true
+        }
+        do { try copier.take(page) } catch { return end(.failure(error)) }
+        if let next { return surroundings.after(milliseconds: 1) { self.mergeFound(copier, from: next, end) } }
+        log.removeFound(copier.shard)
+        reclamation.retire(found)
+        end(.success(()))
     }
 }

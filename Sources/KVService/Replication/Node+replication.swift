@@ -21,8 +21,7 @@ extension Node {
     /// Lets time pass; expected about every 50 ms.
     package func tick() {
         step(.tick)
-        dismissReaders()
-        endAttemptsAtOldPrimaries()
+        tickStreams()
         log?.noteClocks(now: surroundings.now, wall: surroundings.wall)
         othersUnflushed.store(replication.withLock { $0.longestUnflushed }, ordering: .relaxed)
     }
@@ -61,6 +60,13 @@ extension Node {
         condition.withLock { $0.registryProblem = problem }
     }
 
+    /// S2, S7: takes on the views that a primary sends.
+    func take(views: [HeartbeatResponse.Entry]) {
+        guard !views.isEmpty, replication.withLock({ $0.incarnation > 0 }) else { return }
+        let shards = views.filter { $0.key.hasPrefix("shard/") }
+        step(.registry(shards.map { RegistryEntry(key: $0.key, value: $0.value, revision: $0.revision) }))
+    }
+
     // MARK: Steps
 
     @discardableResult
@@ -81,17 +87,17 @@ extension Node {
     /// - Returns: false = it concerns others, and is done without the lock.
     private func perform(_ action: ReplicationAction, _ outcome: inout Outcome) -> Bool {
         switch action {
-        case .host(let shard, let fromDisk, let afterLoss): host(shard, fromDisk: fromDisk, afterLoss: afterLoss)
+        case .host(let shard, let fromDisk): host(shard, fromDisk: fromDisk)
         case .forgetDisk(let shard): forgetDisk(shard)
         case .drop(let shard): drop(shard)
         case .publish(let shard, let publication): publish(shard, publication)
-        case .lease(let shard, let until): table.setReadsUntil(shard, until)
+        case .lease(let shard, let until): table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed)
         case .answerHeartbeat(var response):
             response.hasRoom = hasRoom
             response.unflushedMilliseconds = log?.unflushed(now: surroundings.now) ?? 0
             outcome.heartbeat = response
         case .answerRecover(let response): outcome.recovery = response
-        case .report, .askForGrant, .replace, .readRegistry, .findEnded, .copy, .gather, .settle: return false
+        case .report, .askForGrant, .replace, .readRegistry, .findEnded, .copy, .gather: return false
         }
         return true
     }
@@ -113,7 +119,6 @@ extension Node {
         case .copy(let shard, let joined, let source): copy(shard, joined: joined, from: source)
         case .gather(let shard, let view, let name, let isOfDisk):
             gather(shard, view: view, from: name, isOfDisk: isOfDisk)
-        case .settle(let shard): settle(shard)
         case .host, .forgetDisk, .drop, .publish, .lease, .answerHeartbeat, .answerRecover: break
         }
     }

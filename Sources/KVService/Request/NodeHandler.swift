@@ -7,93 +7,89 @@ import Synchronization
 
 /// Answers the requests that one thread reads: Gets, Sets and Deletes in batches, all others in turns.
 ///
-/// The files beside this one are a request's steps, in order. A lookup is two dependent cache misses, so the first two
-/// steps take a whole batch, and load what the next step needs. They allocate nothing.
+/// A batch goes through the files beside this one: `+decode`, `+dispatch`, then `+read`, `+write` or `+store`, and at the
+/// end of the event loop's pass `+pass`. That way allocates nothing for a request.
 package final class NodeHandler: RequestHandler {
     let node: Node
     let index: Int
-    let writer = ResponseWriter()
-    var stamper: VersionStamper
-    var sweeper = Sweeper()
-    /// Milliseconds since 1970.
-    var sweepDueAt: UInt64 = 0
+    /// Of the node, where a request finds them without a detour.
+    let table: ShardTable
+    let pool: MemoryPool
+    let limits: Limits
+    let longestCall: UInt64
+    let isDurableByDefault: Bool
+
+    let decoder = RequestDecoder()
+    let commands = UnsafeMutablePointer<Command>.allocate(capacity: ServerConnection.batchLimit)
+    let coldMethods = ColdMethod.table()
+    let frames = ResponseFrames()
+    let meter: RequestMeter
+    /// This thread's way to the disk; nil = the node keeps its records in memory only.
+    private let appender: Unmanaged<LogAppender>?
+    private let readSection: EpochReclamation.ReadSection
 
     /// Takes what comes later than its batch.
     let answers: any LateAnswers
-    /// This thread's way to the disk; nil = the node keeps its records in memory only.
-    let appender: LogAppender?
-    let flushQueue: FlushQueue?
-    let isDurableByDefault: Bool
-    /// `Ablation.versions`
-    let ignoresVersions: Bool
-    /// Records of the batch that go to other replicas when it is over.
-    var broadcasts: [Broadcast] {
-        get { storedBroadcasts.pointee }
-        _modify { yield &storedBroadcasts.pointee }
-    }
-    /// Looked at in every pass: behind a pointer that costs no check of exclusive access.
-    private let storedBroadcasts = UnsafeMutablePointer<[Broadcast]>.allocate(capacity: 1)
-    let meter: RequestMeter
-    /// What changes with each batch.
-    struct Progress {
-        /// How many requests were taken whose answers come later.
-        var lateCount = 0
-        var lateBytes = 0
-        /// When the batch began, if its answers are timed; otherwise 0.
-        var batchStart: UInt64 = 0
-        var flushGroup: FlushGroup?
-    }
-    /// In raw memory: a variable of a class is guarded at run time.
-    let progress = UnsafeMutablePointer<Progress>.allocate(capacity: 1)
+    let held = UnsafeMutablePointer<HeldAnswers>.allocate(capacity: 1)
+    /// `LoopSignals.bit` of this loop.
+    let loopBit: UInt64
+    let inbox: LoopInboxes.Inbox
+    /// Only the first loop has one.
+    @exclusivity(unchecked) private(set) var sender: StreamSender?
+    /// The shards that this loop looks at before its pass ends.
+    @exclusivity(unchecked) var dueShards: [Int] = []
+    @exclusivity(unchecked) var deadlineCheckAt: UInt64 = 0
+    /// Memory for the next answer to a Store.
+    @exclusivity(unchecked) var spareBytes: [UInt8] = []
+
+    @exclusivity(unchecked) package internal(set) var lateCount = 0
+    @exclusivity(unchecked) package internal(set) var lateBytes = 0
+    /// When the batch began, if its answers are timed; otherwise 0.
+    @exclusivity(unchecked) var batchStart: UInt64 = 0
+
+    var sweeper = Sweeper()
+    var sweepDueAt: UInt64 = 0
+    var trimAt: UInt64 = 0
+
     /// Connections of other servers.
     var peers: Set<UInt64> = []
     /// Connections of callers whose tokens or certificates let them administer.
     var operators: Set<UInt64> = []
-    /// Connections whose writes were forwarded.
-    var presences: [UInt64: Presence] = [:]
-    let decoder = RequestDecoder()
-    private let readSection: EpochReclamation.ReadSection
-    let staged = StagedBatch(capacity: ServerConnection.batchLimit)
-    let coldMethods = ColdMethod.table()
+    /// Connections whose requests were forwarded.
+    var waitingConnections: [UInt64: ConnectionLiveness] = [:]
 
-    init(node: Node, index: Int, answers: any LateAnswers) {
+    init(node: Node, answers: any LateAnswers) {
         self.node = node
-        self.index = index
         self.answers = answers
+        (table, pool, limits, longestCall) = (node.table, node.pool, node.limits, node.times.longestCall)
+        (index, inbox) = node.inboxes.add(answers)
+        loopBit = LoopSignals.bit(ofLoop: index)
         meter = node.makeMeter()
         isDurableByDefault = node.log?.isDurableByDefault ?? false
-        ignoresVersions = node.ablations.contains(.versions)
-        appender = node.log?.records.makeAppender()
-        if let log = node.log, let appender {
-            flushQueue = FlushQueue(log: log, answers: answers, appender: appender, meter: meter)
-        } else {
-            flushQueue = nil
-        }
+        // The log keeps its appenders.
+        appender = node.log.map { .passUnretained($0.records.makeAppender()) }
         readSection = node.reclamation.makeReadSection()
-        stamper = VersionStamper(writer: VersionStamper.writer(index + 1, of: node.process))
-        storedBroadcasts.initialize(to: [])
-        progress.initialize(to: Progress())
+        held.initialize(to: HeldAnswers(shardCount: node.shardCount, client: node.randomNumber(UInt64(index) + 2)))
+        if index == 0 { sender = StreamSender(self) }
     }
 
     deinit {
-        staged.deallocate()
-        storedBroadcasts.deinitialize(count: 1)
-        storedBroadcasts.deallocate()
-        progress.deallocate()
+        commands.deallocate()
+        held.deinitialize(count: 1).deallocate()
     }
 
-    package var lateCount: Int { progress.pointee.lateCount }
-    package var lateBytes: Int { progress.pointee.lateBytes }
+    @inline(__always)
+    func context(_ now: UInt64) -> StreamContext { StreamContext(now: now, appender: appender) }
 
     /// Where the answer to a request goes that comes later; once for each.
     func address(of request: RequestFrame) -> ReplyAddress {
-        progress.pointee.lateCount += 1
+        lateCount += 1
         var address = ReplyAddress(answers: answers, connection: request.connection, requestID: request.requestID)
-        address.observer = (meter, request.method, progress.pointee.batchStart)
+        address.observer = (meter, request.method, batchStart)
         return address
     }
 
-    package func beginPass() { writer.load = 0 }
+    package func beginPass() { frames.load = 0 }
 
     package func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
@@ -103,22 +99,22 @@ package final class NodeHandler: RequestHandler {
     ) -> Int {
         readSection.begin()
         defer { readSection.end() }
-        let start = meter.beginBatch()
-        progress.pointee.batchStart = start
-        progress.pointee.lateBytes = 0
-        let count = load(requests)
+        batchStart = meter.beginBatch()
+        lateBytes = 0
+        let count = decode(requests)
         var answered = 0
         repeat {
-            answer(answered, requests.baseAddress! + answered, since: start, now: now, output: output)
+            dispatch(answered, Exchange(request: requests.baseAddress! + answered, now: now, output: output))
             answered += 1
-        } while answered < count && output.count &+ progress.pointee.lateBytes < outputLimit
-        endBatch()
+        } while answered < count && output.count &+ lateBytes < outputLimit
         return answered
     }
 
     package func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {
         let start = meter.beginBatch()
-        let rest = withStores { answerCold(request, now: now, output: output) }
+        (batchStart, lateBytes) = (start, 0)
+        meter.count(request.method)
+        let rest = withStores { beginCold(request, now: now, output: output) }
         if start > 0 && rest == nil && output.count > 0 { meter.time(request.method, since: start) }
         return rest
     }
@@ -131,31 +127,17 @@ package final class NodeHandler: RequestHandler {
     ) {
         readSection.begin()
         defer { readSection.end() }
-        let start = meter.beginBatch()
-        progress.pointee.batchStart = start
+        batchStart = meter.beginBatch()
         var first = 0
         while first < requests.count {
-            let count = load(UnsafeBufferPointer(rebasing: requests[first...]))
+            let count = decode(UnsafeBufferPointer(rebasing: requests[first...]))
             for index in 0..<count {
-                progress.pointee.lateBytes = 0
-                answer(index, requests.baseAddress! + first + index, since: start, now: now, output: output)
-                answered(first + index, progress.pointee.lateBytes)
+                lateBytes = 0
+                dispatch(index, Exchange(request: requests.baseAddress! + first + index, now: now, output: output))
+                answered(first + index, lateBytes)
             }
             first += count
         }
-        endBatch()
-    }
-
-    @inline(__always)
-    private func endBatch() {
-        if !broadcasts.isEmpty { broadcast() }
-        if progress.pointee.flushGroup != nil { closeFlushGroup() }
-    }
-
-    private func broadcast() {
-        let batch = broadcasts
-        broadcasts = []
-        node.broadcast(batch)
     }
 
     package func hello(connection: UInt64, now: UInt64) -> Hello {
@@ -185,7 +167,7 @@ package final class NodeHandler: RequestHandler {
     package func ended(connection: UInt64) {
         peers.remove(connection)
         operators.remove(connection)
-        presences.removeValue(forKey: connection)?.hasLeft.store(true, ordering: .relaxed)
+        waitingConnections.removeValue(forKey: connection)?.hasEnded.store(true, ordering: .relaxed)
     }
 
     /// Runs `body` where no store that it finds in the table is released.
@@ -194,13 +176,5 @@ package final class NodeHandler: RequestHandler {
         readSection.begin()
         defer { readSection.end() }
         return body()
-    }
-
-    /// The first two steps of as many requests as the decoder takes; returns their number.
-    private func load(_ requests: UnsafeBufferPointer<RequestFrame>) -> Int {
-        let count = stage(requests)
-        // In a batch of one nothing is there to do meanwhile.
-        if count > 1 { prefetch(count) }
-        return count
     }
 }

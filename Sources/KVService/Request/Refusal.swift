@@ -12,7 +12,10 @@ enum Refusal {
     case longKey(bytes: Int)
     case longValue(bytes: Int)
     case negativeTimeToLive(milliseconds: Int64)
-    case lateVersion
+    /// A ReplicateSet that only the primary could answer.
+    case notReplicable
+    /// The call table cannot tell whether the call has taken effect, or its time is ahead (S5).
+    case tooOld(floor: UInt64)
     /// The shard's number, which need not be one of the map's.
     case notHosted(shard: Int)
     case notReady(shard: Int)
@@ -24,12 +27,12 @@ enum Refusal {
     case noDisk(shard: Int)
     /// A durable write, while the disk takes none.
     case diskFails
-    /// Too many records are under way to the other replicas, or too many readers wait for the primary.
+    /// Too much of the shard waits for its other replicas, or too many requests wait for a primary.
     case overloaded
     /// A method for other servers, asked by a connection that has not proved to be one.
     case notPeer
 
-    func error(method: Method, node: Node, now: UInt64) -> RPCError {
+    func error(method: Method, node: Node) -> RPCError {
         switch self {
         case .malformed: RPCError(.invalidArgument, "the payload is not a request of \(method.name)")
         case .unknownMethod: RPCError(.unimplemented, "this server knows no method \(method.name)")
@@ -40,15 +43,20 @@ enum Refusal {
             RPCError(.invalidArgument, "value too large: \(bytes) bytes (limit \(node.limits.maxValueBytes))")
         case .negativeTimeToLive(let milliseconds):
             RPCError(.invalidArgument, "a negative time to live: \(milliseconds) ms")
-        case .lateVersion: RPCError(.invalidArgument, "a version near or after the year 2200: set the client's clock")
+        case .notReplicable:
+            RPCError(
+                .invalidArgument,
+                "a replicated Set needs a call id, and has no condition or with_version: use Set"
+            )
+        case .tooOld(let floor): Self.tooOld(floor: floor, node)
         case .notHosted(let shard):
             RPCError(
                 .notFound,
                 "node \(node.name) does not host shard \(shard)",
                 reason: .notHosted,
-                view: node.isShard(shard) ? node.view(of: shard) : nil
+                view: node.isShard(shard) ? node.directory.view(of: shard) : nil
             )
-        case .notReady(let shard): node.notReady(shard)
+        case .notReady(let shard): node.directory.notReady(shard)
         case .wrongView(let shard): wrongView(shard, node)
         case .replicaFull(let shard):
             RPCError(
@@ -69,7 +77,7 @@ enum Refusal {
         case .notPeer:
             RPCError(
                 .unauthenticated,
-                "only servers of the cluster may call \(method.name), after Introduce; \(Admission.howToUpgrade)"
+                "only servers of the cluster may call \(method.name), after Introduce"
             )
         case .memoryFull:
             RPCError(
@@ -80,10 +88,23 @@ enum Refusal {
         }
     }
 
-    /// The request's view is not in force, or this node is not its primary.
+    private static func tooOld(floor: UInt64, _ node: Node) -> RPCError {
+        let time = node.surroundings.wall
+        var error = RPCError(
+            .failedPrecondition,
+            "the call is closed, or its began_ms is not above \(floor), or ahead of the server's clock, \(time): "
+                + "if no earlier attempt is in doubt, begin a new call",
+            reason: .tooOld,
+            serverTimeMilliseconds: time
+        )
+        error.callFloorMilliseconds = floor
+        return error
+    }
+
+    /// This node is not the shard's primary, or not yet.
     private func wrongView(_ shard: Int, _ node: Node) -> RPCError {
-        guard let view = node.view(of: shard), view.number > 0, view.members.first?.node != node.name else {
-            return node.notReady(shard)
+        guard let view = node.directory.view(of: shard), view.number > 0, view.members.first?.node != node.name else {
+            return node.directory.notReady(shard)
         }
         return RPCError(
             .aborted,
@@ -94,7 +115,7 @@ enum Refusal {
     }
 
     private static func noDisk(_ shard: Int, _ node: Node) -> String {
-        let others = node.publication(of: shard)
+        let others = node.directory.publication(of: shard)
         let missing = (node.log == nil ? [node.name] : []) + (others?.withoutDisk ?? [])
         let need = "this write needs the disks of all replicas of shard \(shard)"
         guard missing.isEmpty else {

@@ -1,0 +1,201 @@
+import KVCore
+import KVWire
+import Synchronization
+
+/// Whether a client's connection has ended, for other threads.
+final class ConnectionLiveness: Sendable {
+    let hasEnded = Atomic(false)
+}
+
+/// Takes requests to their shard's primary, and repeats them through a failover, as a client would.
+final class Forwarder: Sendable {
+    /// The caller of a request that is forwarded.
+    struct Caller: Sendable {
+        let shard: Int
+        let address: ReplyAddress
+        /// When it stops waiting, by the monotonic clock.
+        let deadline: UInt64
+        let connection: ConnectionLiveness?
+        /// Of the request, and of its answer as far as that is known.
+        let bytes: Int
+        fileprivate(set) var attempts = 0
+    }
+
+    private let directory: ShardDirectory
+    private let surroundings: any Surroundings
+    private let times: ReplicationTimes
+    private let limitBytes: Int
+    private let bytes = Atomic(0)
+    /// For the writes that come without an id (S5).
+    private let client: UInt64
+    private let series = Mutex<[Int: CallSeries]>([:])
+
+    /// What a request takes beside its bytes.
+    private static let requestBytes = 1024
+    /// The slowest link that a large value is expected on.
+    private static let bytesPerMillisecond = 10_000
+
+    /// - Parameter client: a random number, not 0.
+    init(
+        directory: ShardDirectory,
+        surroundings: any Surroundings,
+        times: ReplicationTimes,
+        client: UInt64,
+        limitBytes: Int
+    ) {
+        self.directory = directory
+        self.surroundings = surroundings
+        self.times = times
+        self.client = client
+        self.limitBytes = limitBytes
+    }
+
+    /// Whether another request may wait here. Large ones keep out only other large ones.
+    func hasRoom(for added: Int) -> Bool {
+        bytes.load(ordering: .relaxed) < (added > Self.requestBytes ? limitBytes : 2 * limitBytes)
+    }
+
+    // MARK: Reads
+
+    /// - Parameter request: one that its recipient does not forward again.
+    func read(_ request: some RequestMessage, for caller: Caller) {
+        bytes.add(caller.bytes + Self.requestBytes, ordering: .relaxed)
+        attemptRead(request, caller, lastError: nil)
+    }
+
+    private func attemptRead(_ request: some RequestMessage, _ caller: Caller, lastError: RPCError?) {
+        guard isWaiting(caller) else { return end(caller, giveUp(caller, after: lastError)) }
+        send(request, caller) { [self] result, caller in
+            switch result {
+            case .success(let response): end(caller, response)
+            case .failure(let error) where error.passes:
+                later(caller) { self.attemptRead(request, caller, lastError: error) }
+            case .failure(let error): end(caller, error)
+            }
+        }
+    }
+
+    // MARK: Writes
+
+    private struct ForwardedWrite<Request: MutationRequest>: Sendable {
+        var request: Request
+        /// The caller gave it no id, so only this node can repeat it.
+        let isNamedHere: Bool
+        /// An attempt may have been executed, or may still be.
+        var isInDoubt: Bool
+        var lastError: RPCError?
+    }
+
+    /// - Parameter repeated: the id under which this node has executed the write as its primary; nil = it has not.
+    func write<Request: MutationRequest>(_ request: Request, repeating repeated: CallID? = nil, for caller: Caller) {
+        bytes.add(caller.bytes + Self.requestBytes, ordering: .relaxed)
+        var write = ForwardedWrite(request: request, isNamedHere: request.call.isNone, isInDoubt: repeated != nil)
+        write.request.view = View.Number.unknown
+        if write.isNamedHere { write.request.call = repeated ?? beginCall(of: caller.shard) }
+        attempt(write, caller)
+    }
+
+    private func attempt<Request>(_ write: ForwardedWrite<Request>, _ caller: Caller) {
+        guard isWaiting(caller) else { return fail(write, caller, giveUp(caller, after: write.lastError)) }
+        send(write.request, caller) { [self] result, caller in
+            var write = write
+            switch result {
+            case .success(let response):
+                endCall(write.request.call, of: caller.shard)
+                return end(caller, response)
+            case .failure(let error) where error.reason == .tooOld && write.isNamedHere && !write.isInDoubt:
+                endCall(write.request.call, of: caller.shard)
+                write.request.call = beginCall(of: caller.shard, after: error)
+            case .failure(let error) where error.passes || error.reason == .overloaded && write.isInDoubt:
+                if error.reason == .indeterminate { write.isInDoubt = true }
+                write.lastError = error
+            case .failure(let error): return fail(write, caller, error)
+            }
+            later(caller) { [write] in self.attempt(write, caller) }
+        }
+    }
+
+    /// A refusal speaks only of the attempt that it answers (S5).
+    private func fail<Request>(_ write: ForwardedWrite<Request>, _ caller: Caller, _ error: RPCError) {
+        endCall(write.request.call, of: caller.shard)
+        guard write.isInDoubt else { return end(caller, error) }
+        let mayRepeat = !write.isNamedHere && error.code == .unavailable
+        end(caller, .inDoubt(error.message, mayRepeat: mayRepeat, view: directory.view(of: caller.shard)))
+    }
+
+    private func beginCall(of shard: Int, after refusal: RPCError? = nil) -> CallID {
+        let now = surroundings.wall
+        return series.withLock { series in
+            if let refusal {
+                let (time, floor) = (refusal.serverTimeMilliseconds, refusal.callFloorMilliseconds)
+                series[shard, default: CallSeries()].adjust(serverTime: time, floor: floor, now: now)
+            }
+            return series[shard, default: CallSeries()].begin(client: client, now: now)
+        }
+    }
+
+    private func endCall(_ call: CallID, of shard: Int) {
+        if call.client == client { series.withLock { $0[shard]?.end(call) } }
+    }
+
+    // MARK: Attempts
+
+    private func isWaiting(_ caller: Caller) -> Bool {
+        surroundings.now < caller.deadline && caller.connection?.hasEnded.load(ordering: .relaxed) != true
+    }
+
+    /// The first attempts end before a failover does, so that a primary that hangs holds up nobody for longer.
+    private func send<Request: RequestMessage>(
+        _ request: Request,
+        _ caller: Caller,
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>, Caller) -> Void
+    ) {
+        var next = caller
+        next.attempts += 1
+        guard let view = directory.view(of: caller.shard), view.number > 0, let primary = view.members.first else {
+            return completion(.failure(directory.notReady(caller.shard)), next)
+        }
+        let allowed = times.silence + UInt64(caller.bytes / Self.bytesPerMillisecond)
+        let timeout = min(
+            Request.method == .getShardContents ? times.bulk : allowed,
+            caller.deadline &- surroundings.now
+        )
+        surroundings.send(request, to: primary.node, timeoutMilliseconds: UInt32(clamping: max(1, timeout))) { [next] in
+            completion($0, next)
+        }
+    }
+
+    private func later(_ caller: Caller, _ body: @escaping @Sendable () -> Void) {
+        surroundings.after(milliseconds: min(times.heartbeat, 2 << UInt64(min(caller.attempts, 16))), body)
+    }
+
+    private func giveUp(_ caller: Caller, after lastError: RPCError?) -> RPCError {
+        var error = directory.notReady(caller.shard)
+        if let lastError { error.message = "the primary of shard \(caller.shard) did not answer: \(lastError.message)" }
+        return error
+    }
+
+    private func end(_ caller: Caller, _ response: some Message) {
+        bytes.subtract(caller.bytes + Self.requestBytes, ordering: .relaxed)
+        caller.address.send(response)
+    }
+
+    private func end(_ caller: Caller, _ error: RPCError) {
+        bytes.subtract(caller.bytes + Self.requestBytes, ordering: .relaxed)
+        caller.address.send(error)
+    }
+}
+
+extension RPCError {
+    /// Another attempt may succeed, perhaps at another primary.
+    fileprivate var passes: Bool {
+        code == .unavailable || code == .deadlineExceeded || reason == .wrongView || reason == .notHosted
+    }
+
+    /// A write may have taken effect, or may still.
+    /// - Parameter mayRepeat: it has its caller's id, so the caller can send it again.
+    static func inDoubt(_ cause: String, mayRepeat: Bool, view: View?) -> RPCError {
+        let message = "the write may or may not have happened: \(cause)"
+        return RPCError(mayRepeat ? .unavailable : .unknown, message, reason: .indeterminate, view: view)
+    }
+}

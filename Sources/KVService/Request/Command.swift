@@ -1,0 +1,31 @@
+import CKeyValueProto
+import KVStorage
+
+/// Where a request's key lives. Found without a lock, so the shard may have another store by the time it is used.
+struct Target {
+    let shard: Int
+    let place: KeyPlace
+    /// `ReadGate.store` when the target was found.
+    let store: UInt
+    let stripe: Stripe
+}
+
+/// A request of a batch, decoded and checked. The messages are protobuf-c's, in the decoder's arena.
+enum Command {
+    case get(UnsafeMutablePointer<Kv__GetRequest>, Target)
+    /// A Set, ReplicateSet or PassOn.
+    case set(UnsafeMutablePointer<Kv__SetRequest>, Target)
+    case delete(UnsafeMutablePointer<Kv__DeleteRequest>, Target)
+    case store(UnsafeMutablePointer<Kv__StoreRequest>)
+    /// Not of the hot path: decoded when its turn comes.
+    case cold
+    case refused(Refusal)
+
+    @inline(__always)
+    var target: Target? {
+        switch self {
+        case .get(_, let target), .set(_, let target), .delete(_, let target): target
+        case .store, .cold, .refused: nil
+        }
+    }
+}

@@ -1,0 +1,83 @@
+import CKeyValueProto
+import KVCore
+import KVStorage
+import KVWire
+import Synchronization
+
+/// Turns the frames of a batch into commands, and loads what they will need: a lookup is two dependent cache misses,
+/// and those of a whole batch overlap.
+extension NodeHandler {
+    /// Decodes requests into `commands` until the decoder is full, and returns how many: at least one.
+    func decode(_ requests: UnsafeBufferPointer<RequestFrame>) -> Int {
+        decoder.reset(firstPayloadBytes: requests[0].payload.count)
+        var count = 0
+        while count < min(requests.count, ServerConnection.batchLimit) {
+            (commands + count).initialize(to: command(requests[count]))
+            if case .refused = commands[count], decoder.isFull, count > 0 { break }
+            count += 1
+        }
+        // In a batch of one there is nothing to do meanwhile.
+        if count > 1 { prefetch(count) }
+        return count
+    }
+
+    @inline(__always)
+    private func command(_ request: RequestFrame) -> Command {
+        if request.method.rawValue > Method.delete.rawValue, !mayCall(request.method, request.connection) {
+            return .refused(.notPeer)
+        }
+        switch request.method {
+        case .get:
+            guard let get = decoder.get(request.payload) else { return .refused(.malformed) }
+            return locate(get.pointee.key.view) { .get(get, $0) }
+        case .set, .replicateSet, .passOn:
+            guard let set = decoder.set(request.payload) else { return .refused(.malformed) }
+            if set.pointee.value.len > limits.maxValueBytes {
+                return .refused(.longValue(bytes: set.pointee.value.len))
+            }
+            if set.pointee.ttl_ms < 0 { return .refused(.negativeTimeToLive(milliseconds: set.pointee.ttl_ms)) }
+            return locate(set.pointee.key.view) { .set(set, $0) }
+        case .delete:
+            guard let delete = decoder.delete(request.payload) else { return .refused(.malformed) }
+            return locate(delete.pointee.key.view) { .delete(delete, $0) }
+        case .store: return decoder.store(request.payload).map { .store($0) } ?? .refused(.malformed)
+        default: return .cold
+        }
+    }
+
+    /// Checks a key, and finds where it lives.
+    @inline(__always)
+    func locate(_ key: UnsafeRawBufferPointer, _ command: (Target) -> Command) -> Command {
+        if key.isEmpty { return .refused(.emptyKey) }
+        if key.count > limits.maxKeyBytes { return .refused(.longKey(bytes: key.count)) }
+        let place = KeyPlace(key, pool)
+        let shard =
+            Int(UInt32(truncatingIfNeeded: place.fingerprint) % UInt32(truncatingIfNeeded: table.shardCount)) + 1
+        guard let store = table.store(shard) else { return .refused(.notHosted(shard: shard)) }
+        let stripe = store._withUnsafeGuaranteedRef { $0.stripe(place.hash) }
+        stripe.prefetch()
+        return command(Target(shard: shard, place: place, store: UInt(bitPattern: store.toOpaque()), stripe: stripe))
+    }
+
+    private func prefetch(_ count: Int) {
+        for index in 0..<count {
+            guard let target = commands[index].target else { continue }
+            target.stripe.lock()
+            target.stripe.prefetchSlot(target.place.hash)
+            target.stripe.unlock()
+        }
+        for index in 0..<count {
+            guard let target = commands[index].target else { continue }
+            target.stripe.lock()
+            target.stripe.prefetchRecord(target.place.hash)
+            target.stripe.unlock()
+            if case .get = commands[index] { continue }
+            target.stripe.prefetchDigest(target.place.fingerprint)
+        }
+    }
+
+    func mayCall(_ method: Method, _ connection: UInt64) -> Bool {
+        if !method.isForMembers || method == .introduce || peers.contains(connection) { return true }
+        return method == .recover && operators.contains(connection) || node.ablations.contains(.membership)
+    }
+}

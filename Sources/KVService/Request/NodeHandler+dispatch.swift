@@ -1,0 +1,117 @@
+import CKeyValueProto
+import KVCore
+import KVWire
+
+/// A request that is being answered.
+struct Exchange {
+    let request: UnsafePointer<RequestFrame>
+    /// The monotonic clock, in milliseconds.
+    let now: UInt64
+    unowned(unsafe) let output: OutputBuffer
+
+    var id: UInt32 { request.pointee.requestID }
+}
+
+/// Gives each command to the function that executes it. That function returns a refusal instead of answering it,
+/// because the words are made without a lock.
+extension NodeHandler {
+    @inline(__always)
+    func dispatch(_ index: Int, _ exchange: Exchange) {
+        let (start, before) = (batchStart, exchange.output.count)
+        let refusal: Refusal?
+        switch commands[index] {
+        case .get(let get, let target): refusal = read(get, at: target, exchange)
+        case .set(let set, let target): refusal = self.set(set, at: target, exchange)
+        case .delete(let delete, let target): refusal = self.delete(delete, at: target, exchange)
+        case .store(let store): refusal = receive(store, exchange)
+        case .refused(let found): refusal = found
+        case .cold:
+            // A caller that asks in a batch waits for the end.
+            let rest = beginCold(exchange.request.pointee, now: exchange.now, output: exchange.output)
+            while rest?.step(now: exchange.now, output: exchange.output) == false {}
+            refusal = nil
+        }
+        meter.count(exchange.request.pointee.method)
+        if let refusal { refuse(refusal, exchange) }
+        // Without output it is answered later.
+        if start > 0, exchange.output.count > before { meter.time(exchange.request.pointee.method, since: start) }
+    }
+
+    @inline(never)
+    private func refuse(_ refusal: Refusal, _ exchange: Exchange) {
+        var refusal = refusal
+        if case .notHosted(let shard) = refusal, exchange.request.pointee.isRouted {
+            guard let other = forward(exchange.request.pointee, of: shard, now: exchange.now) else { return }
+            refusal = other
+        }
+        let error = refusal.error(method: exchange.request.pointee.method, node: node)
+        meter.fail(exchange.request.pointee.method, error.code)
+        frames.error(exchange.id, error, to: exchange.output)
+    }
+
+    func beginCold(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {
+        do throws(RPCError) {
+            guard let method = coldMethods[request.method] else {
+                throw Refusal.unknownMethod.error(method: request.method, node: node)
+            }
+            guard mayCall(request.method, request.connection) else {
+                throw Refusal.notPeer.error(method: request.method, node: node)
+            }
+            return try method.answer(self, request, now: now, output)
+        } catch {
+            meter.fail(request.method, error.code)
+            frames.error(request.requestID, error, to: output)
+            return nil
+        }
+    }
+
+    // MARK: Requests for the primary
+
+    /// Hands a Get, Set, Delete or GetShardContents to the forwarder.
+    /// - Parameter answerBytes: the size that its answer will probably have.
+    @inline(never)
+    func forward(_ request: RequestFrame, of shard: Int, answerBytes: Int = 0, now: UInt64) -> Refusal? {
+        guard node.directory.view(of: shard)?.members.isEmpty != true else { return .notHosted(shard: shard) }
+        let (bytes, forwarder) = (request.payload.count + answerBytes, node.forwarder)
+        guard forwarder.hasRoom(for: bytes) else { return .overloaded }
+        func caller() -> Forwarder.Caller {
+            lateBytes += answerBytes
+            return Forwarder.Caller(
+                shard: shard,
+                address: address(of: request),
+                deadline: deadline(of: request, now: now),
+                connection: liveness(of: request.connection),
+                bytes: bytes
+            )
+        }
+        do throws(RPCError) {
+            switch request.method {
+            case .get:
+                var get = try GetRequest(decoding: request.payload)
+                get.view = View.Number.unknown
+                forwarder.read(get, for: caller())
+            case .set: forwarder.write(try SetRequest(decoding: request.payload), for: caller())
+            case .delete: forwarder.write(try DeleteRequest(decoding: request.payload), for: caller())
+            case .getShardContents:
+                forwarder.read(try GetShardContentsRequest(decoding: request.payload), for: caller())
+            default: return .notHosted(shard: shard)
+            }
+            return nil
+        } catch { return .malformed }
+    }
+
+    func liveness(of connection: UInt64) -> ConnectionLiveness {
+        if let known = waitingConnections[connection] { return known }
+        waitingConnections[connection] = ConnectionLiveness()
+        return waitingConnections[connection]!
+    }
+
+    /// How long a caller waits that did not say it, in milliseconds.
+    private static var defaultTimeout: UInt64 { 5000 }
+
+    @inline(__always)
+    func deadline(of request: RequestFrame, now: UInt64) -> UInt64 {
+        let timeout = UInt64(request.timeoutMilliseconds)
+        return now + (timeout == 0 ? Self.defaultTimeout : min(timeout, longestCall))
+    }
+}

@@ -1,0 +1,117 @@
+import KVCore
+import KVWire
+
+/// Holds answers, and at the end of each pass of the event loop lets those go that are committed, and sends the streams.
+extension NodeHandler {
+    /// How often held answers are looked through for callers that have stopped waiting, in milliseconds.
+    private static var deadlineCheckPeriod: UInt64 { 100 }
+
+    /// Runs `body` under a shard's lock.
+    @inline(__always)
+    func withStream<Result>(_ shard: Int, _ body: (inout ShardStream) -> Result) -> Result {
+        let (result, loops) = table.withStream(shard, body)
+        if loops & loopBit != 0 { look(at: shard) }
+        // From the 65th on, loops share their bits.
+        if loops & ~loopBit != 0 || loops != 0 && node.inboxes.hasSharedBits {
+            node.inboxes.tell(loops, of: shard, except: index)
+        }
+        return result
+    }
+
+    /// Has this loop look at a shard before its pass ends.
+    func look(at shard: Int) { dueShards.append(shard) }
+
+    /// Takes a RESPONSE back from the end of `output`, and holds it (S4). The caller has set `LoopSignals.waiting`.
+    @inline(__always)
+    func hold(
+        _ request: RequestFrame,
+        from start: Int,
+        in output: OutputBuffer,
+        of shard: Int,
+        _ generation: UInt64,
+        until version: Version,
+        _ need: HeldAnswers.Need,
+        named: CallID = .none,
+        now: UInt64
+    ) {
+        let answer = HeldAnswers.Held(
+            version: version,
+            generation: generation,
+            connection: request.connection,
+            deadline: deadline(of: request, now: now),
+            start: batchStart,
+            namedCall: named,
+            requestID: request.requestID,
+            method: request.method.rawValue
+        )
+        let frame = UnsafeRawBufferPointer(start: output.base + start, count: output.count - start)
+        held.pointee.hold(answer, frame: frame, request: request.payload, of: shard, need)
+        lateCount += 1
+        lateBytes += frame.count
+        output.truncate(to: start)
+    }
+
+    package func endPass(now: UInt64) -> Int {
+        inbox.take(into: &dueShards)
+        if now >= deadlineCheckAt { findHeldAnswers(now: now) }
+        while let shard = dueShards.popLast() { visit(shard, now: now) }
+        let dueAt = min(sender?.send(now: now) ?? .max, held.pointee.count > 0 ? deadlineCheckAt : .max)
+        if !dueShards.isEmpty { return 0 }
+        return dueAt == .max ? .max : Int(dueAt - min(dueAt, now))
+    }
+
+    @inline(never)
+    private func findHeldAnswers(now: UInt64) {
+        deadlineCheckAt = now + Self.deadlineCheckPeriod
+        guard held.pointee.count > 0 else { return }
+        for shard in 1...table.shardCount where held.pointee.isHolding(for: shard) { look(at: shard) }
+    }
+
+    private func visit(_ shard: Int, now: UInt64) {
+        let isHolding = held.pointee.isHolding(for: shard)
+        let progress = withStream(shard) { stream in
+            stream.loops.noteLook(by: loopBit)
+            if isHolding { stream.loops.waiting |= loopBit }
+            sender?.collect(from: &stream, now: now)
+            return stream.progress
+        }
+        guard isHolding else { return }
+        held.pointee.release(shard, by: progress, now: now) { answer, outcome, frame, request in
+            guard case .ready = outcome else { return fail(answer, outcome, of: shard, request, now: now) }
+            if answer.start > 0 { meter.time(Method(rawValue: answer.method), since: answer.start) }
+            answers.sendFromLoop(frame, to: answer.connection)
+        }
+    }
+
+    @inline(never)
+    private func fail(
+        _ answer: HeldAnswers.Held,
+        _ outcome: HeldAnswers.Outcome,
+        of shard: Int,
+        _ request: UnsafeRawBufferPointer,
+        now: UInt64
+    ) {
+        let method = Method(rawValue: answer.method)
+        var address = ReplyAddress(answers: answers, connection: answer.connection, requestID: answer.requestID)
+        address.observer = (meter, method, answer.start)
+        if outcome == .notDurable { return address.send(.notDurable) }
+        let cause = node.directory.notReady(shard)
+        if method == .get || method == .getShardContents { return address.send(cause) }
+        if answer.namedCall.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }
+        // S5: its caller cannot repeat a write that has no id, so this node does.
+        let caller = Forwarder.Caller(
+            shard: shard,
+            address: address,
+            deadline: answer.deadline,
+            connection: nil,
+            bytes: request.count
+        )
+        if method == .delete, let delete = try? DeleteRequest(decoding: request) {
+            node.forwarder.write(delete, repeating: answer.namedCall, for: caller)
+        } else if let set = try? SetRequest(decoding: request) {
+            node.forwarder.write(set, repeating: answer.namedCall, for: caller)
+        } else {
+            address.send(.inDoubt(cause.message, mayRepeat: false, view: cause.view))
+        }
+    }
+}

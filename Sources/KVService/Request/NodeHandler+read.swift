@@ -1,0 +1,122 @@
+import CKeyValueProto
+import KVCore
+import KVStorage
+import KVWire
+import Synchronization
+
+/// Answers a Get (S6).
+extension NodeHandler {
+    /// The usual read needs only its stripe's lock: the replica has a lease, and the key's record is committed.
+    func read(_ get: UnsafePointer<Kv__GetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
+        let gate = table.gate(target.shard)
+        target.stripe.lock()
+        // Before the record: a Set is in the table by the time that its witness forgets it.
+        let isClear =
+            gate.pointee.store.load(ordering: .sequentiallyConsistent) == target.store
+            && table.hasLease(target.shard, now: exchange.now) && !gate.pointee.hasWitnessed.load(ordering: .acquiring)
+        let record = target.stripe.find(get.pointee.key.view, hash: target.place.hash)
+        let isSettled =
+            record.map {
+                $0.version.rawValue <= gate.pointee.commit.load(ordering: .acquiring) && !$0.isExpired(at: exchange.now)
+            } ?? true
+        guard isClear && isSettled || get.pointee.stale_allowed != 0 else {
+            target.stripe.unlock()
+            return readUnsettled(get, at: target, exchange)
+        }
+        respond(to: get, with: record, exchange)
+        target.stripe.unlock()
+        return nil
+    }
+
+    private enum Reading {
+        /// The answer is in the output, and leaves when this version is committed.
+        case answered(Version?, generation: UInt64)
+        /// - valueBytes: of this replica's own record.
+        case forPrimary(valueBytes: Int)
+        case refused(Refusal)
+    }
+
+    @inline(never)
+    private func readUnsettled(_ get: UnsafePointer<Kv__GetRequest>, at target: Target, _ exchange: Exchange)
+        -> Refusal?
+    {
+        let start = exchange.output.count
+        switch withStream(target.shard, { read(get, target.place, in: &$0, exchange) }) {
+        case .refused(let refusal): return refusal
+        case .answered(nil, _): return nil
+        case .answered(let version?, let generation):
+            hold(
+                exchange.request.pointee,
+                from: start,
+                in: exchange.output,
+                of: target.shard,
+                generation,
+                until: version,
+                .commit,
+                now: exchange.now
+            )
+            return nil
+        case .forPrimary(let valueBytes):
+            guard get.pointee.view == View.Number.none else { return .wrongView(shard: target.shard) }
+            let answerBytes = get.pointee.metadata_only != 0 ? 0 : valueBytes
+            return forward(exchange.request.pointee, of: target.shard, answerBytes: answerBytes, now: exchange.now)
+        }
+    }
+
+    private func read(
+        _ get: UnsafePointer<Kv__GetRequest>,
+        _ place: KeyPlace,
+        in stream: inout ShardStream,
+        _ exchange: Exchange
+    ) -> Reading {
+        guard let stripe = stream.store?.stripe(place.hash) else { return .refused(.notHosted(shard: stream.shard)) }
+        guard held.pointee.bytes(of: stream.shard, .commit) < stream.settings.shareBytes else {
+            return .refused(.overloaded)
+        }
+        let (key, now) = (get.pointee.key.view, exchange.now)
+        let hasLease = table.hasLease(stream.shard, now: now)
+        let isExpired = stream.value(of: key, place, now: now).isExpired && stream.keeps(.primaryExpires)
+        var needed = Version.none
+        if stream.role.isPrimary, isExpired || !hasLease && stream.keeps(.emptyEntry) {
+            guard stream.hasRoom else { return .refused(.overloaded) }
+            // Either entry also shows that this replica still is the primary.
+            if isExpired { stream.expire([Array(key)], context(now)) } else { stream.append(context(now)) }
+            needed = stream.last
+        }
+        stripe.lock()
+        defer { stripe.unlock() }
+        let record = stripe.find(key, hash: place.hash)
+        let isWitnessed = stream.keeps(.witnessRead) && stream.witnessed.set(of: key, hash: place.hash) != nil
+        guard stream.role.isPrimary || hasLease && !isExpired && !isWitnessed else {
+            return .forPrimary(valueBytes: record?.value.count ?? 0)
+        }
+        respond(to: get, with: record, exchange)
+        needed = max(needed, record?.version ?? .none)
+        guard needed > stream.commit, stream.keeps(.holdRead) else { return .answered(nil, generation: 0) }
+        stream.loops.waiting |= loopBit
+        return .answered(needed, generation: stream.generation)
+    }
+
+    @inline(__always)
+    private func respond(to get: UnsafePointer<Kv__GetRequest>, with record: RecordView?, _ exchange: Exchange) {
+        guard let record, record.kind == .live, !record.isExpired(at: exchange.now) else {
+            return frames.get(exchange.id, value: nil, wasFound: false, to: exchange.output)
+        }
+        let withMetadata = get.pointee.with_metadata != 0 || get.pointee.metadata_only != 0
+        frames.get(
+            exchange.id,
+            value: get.pointee.metadata_only != 0 ? nil : record.value,
+            wasFound: true,
+            ttlMillisecondsRemaining: withMetadata
+                ? TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: exchange.now) : 0,
+            version: withMetadata ? record.version : .none,
+            to: exchange.output
+        )
+    }
+}
+
+extension RecordView {
+    /// It is a value whose deadline has passed.
+    @inline(__always)
+    func isExpired(at now: UInt64) -> Bool { TimeToLive.isExpired(deadline: expiresAt, now: now) }
+}

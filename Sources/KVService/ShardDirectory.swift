@@ -1,0 +1,32 @@
+import KVWire
+import Synchronization
+
+/// What a node knows of each shard's replicas, also where it has none: where requests go.
+final class ShardDirectory: Sendable {
+    private let node: String
+    private let publications: Mutex<[Publication?]>
+
+    init(node: String, shardCount: Int) {
+        self.node = node
+        publications = Mutex(Array(repeating: nil, count: shardCount))
+    }
+
+    /// Nil = the node does not know yet.
+    func publication(of shard: Int) -> Publication? { publications.withLock { $0[shard - 1] } }
+
+    func set(_ publication: Publication, of shard: Int) { publications.withLock { $0[shard - 1] = publication } }
+
+    /// The newest view that the node knows.
+    func view(of shard: Int) -> View? { publications.withLock { $0[shard - 1]?.redirect } }
+
+    func notReady(_ shard: Int) -> RPCError {
+        let publication = publication(of: shard)
+        return RPCError(
+            .unavailable,
+            publication?.tooFewMembers ?? "node \(node) can't answer for shard \(shard) now",
+            reason: .notReady,
+            retryAfterMilliseconds: 10,
+            view: publication?.redirect
+        )
+    }
+}

@@ -1,0 +1,64 @@
+import Glibc
+
+/// Bytes that are added at the end and removed at the start, in one piece of memory. A position counts all bytes that
+/// were ever added, so it stays valid while the memory moves.
+struct ByteFIFO: ~Copyable {
+    private var memory: UnsafeMutableRawPointer?
+    private var capacity = 0
+    /// Where the first byte is in `memory`.
+    private var offset = 0
+    private(set) var count = 0
+    /// The position of the first byte.
+    private(set) var start = 0
+
+    deinit { free(memory) }
+
+    var end: Int { start + count }
+    var isEmpty: Bool { count == 0 }
+
+    /// The pointer holds until the next `append` or `trim`.
+    func address(of position: Int) -> UnsafeMutableRawPointer {
+        assert(position >= start && position < end, "a position of the queue")
+        return memory.unsafelyUnwrapped + offset + (position - start)
+    }
+
+    /// Adds bytes, which the caller writes at the returned address.
+    @inline(__always)
+    mutating func append(count added: Int) -> UnsafeMutableRawPointer {
+        if offset + count + added > capacity { makeRoom(for: added) }
+        defer { count += added }
+        return memory.unsafelyUnwrapped + offset + count
+    }
+
+    mutating func removeFirst(_ removed: Int) {
+        assert(removed <= count, "no more than the queue has")
+        count -= removed
+        start += removed
+        offset = count == 0 ? 0 : offset + removed
+    }
+
+    /// Gives the memory of an empty queue back.
+    mutating func trim() {
+        guard isEmpty else { return }
+        free(memory)
+        (memory, capacity) = (nil, 0)
+    }
+
+    @inline(never)
+    private mutating func makeRoom(for added: Int) {
+        if let memory, offset > 0 { memmove(memory, memory + offset, count) }
+        offset = 0
+        // With as much room as content, each byte moves once on average.
+        guard 2 * count + added > capacity else { return }
+        capacity = max(1024, 3 * count + added)
+        guard let larger = realloc(memory, capacity) else { fatalError("out of memory for \(capacity) bytes") }
+        memory = larger
+    }
+}
+
+extension [UInt8] {
+    /// Appends a value as it lies in memory.
+    mutating func append(bytesOf value: some BitwiseCopyable) {
+        Swift.withUnsafeBytes(of: value) { append(contentsOf: $0) }
+    }
+}

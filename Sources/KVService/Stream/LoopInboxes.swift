@@ -1,0 +1,74 @@
+import KVWire
+import Synchronization
+
+/// Which event loops have to look at a shard: a bit for each, by its index modulo 64. The first loop sends the streams.
+struct LoopSignals {
+    static var sender: UInt64 { 1 }
+
+    /// They hold answers, and want to hear of the next progress.
+    var waiting: UInt64 = 0
+    private var due: UInt64 = 0
+    /// They have been told, and have not looked yet.
+    private var told: UInt64 = 0
+
+    static func bit(ofLoop index: Int) -> UInt64 { 1 << UInt64(index % 64) }
+
+    mutating func tellSender() { due |= Self.sender }
+    mutating func tellWaiting() { due |= exchange(&waiting, with: 0) }
+    mutating func noteLook(by bit: UInt64) { told &= ~bit }
+
+    /// The loops that the caller has to tell, after it has let the shard's lock go.
+    mutating func takeDue() -> UInt64 {
+        let new = exchange(&due, with: 0) & ~told
+        told |= new
+        return new
+    }
+}
+
+/// For each event loop, the shards that other threads want it to look at.
+final class LoopInboxes: Sendable {
+    final class Inbox: Sendable {
+        fileprivate let state = Mutex<(shards: [Int], loop: (any LateAnswers)?)>(([], nil))
+        fileprivate let hasShards = Atomic(false)
+
+        /// Appends the shards that have come since the last call.
+        @inline(__always)
+        func take(into shards: inout [Int]) {
+            guard hasShards.load(ordering: .acquiring) else { return }
+            shards += state.withLock { state in
+                hasShards.store(false, ordering: .relaxed)
+                return exchange(&state.shards, with: [])
+            }
+        }
+    }
+
+    /// The first one exists before its loop does, because views may come earlier.
+    private let state = Mutex((inboxes: [Inbox()], loopCount: 0))
+
+    private let sharesBits = Atomic(false)
+
+    var hasSharedBits: Bool { sharesBits.load(ordering: .relaxed) }
+    var loopCount: Int { state.withLock { $0.loopCount } }
+
+    func add(_ loop: any LateAnswers) -> (index: Int, inbox: Inbox) {
+        state.withLock { state in
+            defer { state.loopCount += 1 }
+            if state.loopCount > 0 { state.inboxes.append(Inbox()) }
+            if state.loopCount >= 64 { sharesBits.store(true, ordering: .relaxed) }
+            state.inboxes[state.loopCount].state.withLock { $0.loop = loop }
+            return (state.loopCount, state.inboxes[state.loopCount])
+        }
+    }
+
+    /// - Parameter caller: the index of a loop that needs no word.
+    func tell(_ loops: UInt64, of shard: Int, except caller: Int? = nil) {
+        for (index, inbox) in state.withLock({ $0.inboxes }).enumerated()
+        where loops & LoopSignals.bit(ofLoop: index) != 0 && index != caller {
+            let loop = inbox.state.withLock { state in
+                state.shards.append(shard)
+                return inbox.hasShards.exchange(true, ordering: .releasing) ? nil : state.loop
+            }
+            loop?.wake()
+        }
+    }
+}

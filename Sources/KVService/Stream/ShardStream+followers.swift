@@ -1,0 +1,128 @@
+import KVCore
+
+/// What the primary knows of another replica of its view.
+struct Follower {
+    enum State {
+        /// The primary does not know what it has: in a new view, and after a Store has failed.
+        case unknown
+        /// A run without entries asks for that.
+        case asked
+        /// It gets each entry once.
+        case streaming
+    }
+
+    let node: String
+    /// The commit waits for it.
+    let counts: Bool
+    /// Its place among the links of the `StreamSender`; nil = the sender has not met it yet.
+    var link: Int?
+    var state = State.unknown
+    /// Counts the failures, so that the other Stores that were under way then are not taken for new failures.
+    var round: UInt64 = 0
+    /// Where the first entry begins that it has not been sent, and the version before that.
+    var position = 0
+    var sent = Version.none
+    var sentCommit = Version.none
+    var flushAsked = Version.none
+    /// As it has said in this view.
+    var last = Version.none
+    var disk = DiskPosition()
+}
+
+/// How far the answers that a loop holds for a shard may leave (S4).
+struct StreamProgress {
+    let generation: UInt64
+    let commit: Version
+    let acknowledged: Version
+    /// Of all replicas together; nil = this one is not the primary, so nobody tells it.
+    let disks: DiskPosition?
+}
+
+/// The primary sends its tail to the other replicas, and counts their answers (S2, S3).
+extension ShardStream {
+    var progress: StreamProgress {
+        var disks = disk
+        for index in followers.indices where keeps(.flushed) {
+            disks.flushed = min(disks.flushed, followers[index].disk.flushed)
+            disks.lost = max(disks.lost, followers[index].disk.lost)
+        }
+        return StreamProgress(
+            generation: generation,
+            commit: commit,
+            acknowledged: acknowledged,
+            disks: role.isPrimary ? disks : nil
+        )
+    }
+
+    /// There is a new entry.
+    @inline(__always)
+    mutating func replicate() {
+        if followers.isEmpty { raiseCommit(to: last) } else { loops.tellSender() }
+    }
+
+    /// An answer waits until all disks have this version.
+    mutating func wantFlush(through version: Version) {
+        flushWanted = max(flushWanted, version)
+        loops.tellSender()
+        loops.tellWaiting()
+    }
+
+    /// Appends a run for a follower: the next entries that fit into `maxBytes`, and the commit.
+    mutating func appendRun(for index: Int, maxBytes: Int, to runs: inout [UInt8]) {
+        var next = UnsafeRawBufferPointer(start: nil, count: 0)
+        if followers[index].state == .streaming, maxBytes > 0 {
+            let position = max(followers[index].position, tail.start)
+            // Only the first entry of a message may be larger than the message should be.
+            if let (bytes, last) = entries(from: position, maxBytes: maxBytes), bytes.count <= maxBytes || runs.isEmpty
+            {
+                next = bytes
+                (followers[index].position, followers[index].sent) = (position + bytes.count, last)
+            }
+        }
+        followers[index].sentCommit = commit
+        runs.append(
+            bytesOf: Run(
+                shard: UInt32(shard),
+                entryBytes: UInt32(next.count),
+                view: view,
+                commit: commit,
+                sent: followers[index].sent,
+                round: followers[index].round
+            )
+        )
+        runs.append(contentsOf: next)
+    }
+
+    /// Takes in a follower's answer to a run. `position.view` is 0 if the Store has failed.
+    /// - Returns: whether the run was for a follower of the view in force.
+    mutating func take(_ position: StreamPosition, for run: Run, from link: Int) -> Bool {
+        guard run.view == view, let index = followers.firstIndex(where: { $0.link == link }) else { return false }
+        let isAnswered = position.view == view
+        if isAnswered {
+            followers[index].last = max(followers[index].last, min(position.last, last))
+            if position.disk.flushed > followers[index].disk.flushed || position.disk.lost > followers[index].disk.lost
+            {
+                followers[index].disk.flushed = max(followers[index].disk.flushed, position.disk.flushed)
+                followers[index].disk.lost = max(followers[index].disk.lost, position.disk.lost)
+                loops.tellWaiting()
+            }
+            var least = last
+            for index in followers.indices where followers[index].counts { least = min(least, followers[index].last) }
+            if least > commit { loops.tellSender() }
+            raiseCommit(to: least)
+        }
+        guard run.round == followers[index].round else { return true }
+        if !isAnswered || position.last < run.sent {
+            followers[index].state = .unknown
+            followers[index].round += 1
+            (followers[index].sent, followers[index].flushAsked) = (.none, .none)
+            loops.tellSender()
+        } else if followers[index].state == .asked {
+            followers[index].state = .streaming
+            followers[index].sent = followers[index].last
+            followers[index].position = self.position(after: followers[index].last)
+            loops.tellSender()
+        }
+        return true
+    }
+}

@@ -1,0 +1,98 @@
+import KVCore
+import KVWire
+import Synchronization
+
+/// The Sets that a replica keeps for replicating clients, until the stream brings them (S10; CURP, NSDI 2019).
+struct WitnessedSets {
+    struct Witnessed {
+        let request: SetRequest
+        let hash: UInt64
+        /// When the replica passes it to the primary itself.
+        var passAt: UInt64
+
+        var bytes: Int { request.key.count + request.value.count }
+    }
+
+    /// A read of a key looks through them all.
+    static let maxCount = 128
+    /// How long the stream may take to bring a Set, in milliseconds.
+    static let waitMilliseconds: UInt64 = 20
+
+    var sets: [Witnessed] = []
+
+    var isEmpty: Bool { sets.isEmpty }
+
+    func set(of key: UnsafeRawBufferPointer, hash: UInt64) -> Witnessed? {
+        sets.first { $0.hash == hash && $0.request.key.elementsEqual(key) }
+    }
+}
+
+extension ShardStream {
+    /// S10: a replica other than the primary takes a replicated Set, or declines.
+    mutating func witness(_ write: Write, view named: UInt64, _ context: StreamContext) -> Bool {
+        // Before an opening entry its table may lack the floor that follows a loss.
+        guard named == view || !keeps(.witnessView), publication?.isFirstMember == false, !opening.isNone,
+            refusal(of: write, context) == nil
+        else { return false }
+        switch calls.find(write.call) {
+        case .known: return true
+        case .tooOld: return false
+        case .new: break
+        }
+        if keeps(.witnessConflict), witnessed.set(of: write.record.key, hash: write.place.hash) != nil { return false }
+        let bytes = witnessed.sets.reduce(write.record.bytes) { $0 + $1.bytes }
+        guard witnessed.sets.count < WitnessedSets.maxCount, bytes <= settings.shareBytes else { return false }
+        let request = SetRequest(
+            key: Array(write.record.key),
+            value: Array(write.record.value),
+            ttlMilliseconds: write.ttlMilliseconds,
+            view: view,
+            call: write.call,
+            durability: .memory
+        )
+        let passAt = context.now + WitnessedSets.waitMilliseconds
+        witnessed.sets.append(.init(request: request, hash: write.place.hash, passAt: passAt))
+        gate.pointee.hasWitnessed.store(true, ordering: .sequentiallyConsistent)
+        return true
+    }
+
+    /// S11: a witness forgets a call only when its own table has it, or finds it too old.
+    mutating func releaseWitnessed() {
+        var sets = exchange(&witnessed.sets, with: [])
+        sets.removeAll { calls.find($0.request.call) != .new }
+        witnessed.sets = sets
+        if sets.isEmpty { gate.pointee.hasWitnessed.store(false, ordering: .releasing) }
+    }
+
+    /// S11: the Sets that the stream has not brought in time, each client's in order. They are due again at `retryAt`.
+    mutating func overdueSets(now: UInt64, retryAt: UInt64) -> [SetRequest] {
+        var overdue: [SetRequest] = []
+        for index in witnessed.sets.indices where witnessed.sets[index].passAt <= now {
+            witnessed.sets[index].passAt = retryAt
+            overdue.append(witnessed.sets[index].request)
+        }
+        return overdue.sorted { $0.call.number < $1.call.number }
+    }
+
+    /// S12: a new primary executes what it has witnessed. A later call of a client may close an earlier one.
+    mutating func replayWitnessed(_ context: StreamContext) {
+        var requests = witnessed.sets.map(\.request).sorted { $0.call.number < $1.call.number }
+        if !keeps(.replayOrder) { requests.reverse() }
+        for request in requests where keeps(.replay) {
+            request.key.withUnsafeBytes { key in
+                request.value.withUnsafeBytes { value in
+                    let write = Write(
+                        record: StreamEntry.Record(key: key, value: value, kind: .live),
+                        place: KeyPlace(key, settings.pool),
+                        ttlMilliseconds: request.ttlMilliseconds,
+                        call: request.call,
+                        isWitnessed: true
+                    )
+                    _ = execute(write, context)
+                }
+            }
+        }
+        witnessed = WitnessedSets()
+        releaseWitnessed()
+    }
+}

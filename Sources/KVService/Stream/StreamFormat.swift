@@ -1,0 +1,162 @@
+import KVCore
+
+// The stream has one form in a tail and on the wire: these structs as they lie in the memory of a little-endian
+// machine. None has padding. docs/replication.md describes them.
+
+/// One step of a shard. Its records follow the header.
+struct StreamEntry {
+    struct Header: BitwiseCopyable {
+        /// With the header and all records.
+        var bytes: UInt32
+        var flags: Flags
+        var version: Version
+        var previous: Version
+        /// The call that made the entry. Without one, `began` is the least floor of the call table from here on.
+        var call: CallID
+        /// `CallResult.current`.
+        var current: Version
+    }
+
+    struct Flags: OptionSet, BitwiseCopyable {
+        let rawValue: UInt32
+
+        static var opening: Flags { Flags(rawValue: 1) }
+        static var conditionFailed: Flags { Flags(rawValue: 2) }
+        /// An answer waits until the entry is on all disks.
+        static var durable: Flags { Flags(rawValue: 4) }
+    }
+
+    /// The key and the value follow it.
+    struct RecordHeader: BitwiseCopyable {
+        var keyBytes: UInt32
+        /// `UInt32.max` = a tombstone.
+        var valueBytes: UInt32
+        /// By the monotonic clock of the node that holds or sends the entry; 0 = never.
+        var deadline: UInt64
+    }
+
+    struct Record {
+        var key: UnsafeRawBufferPointer
+        var value = UnsafeRawBufferPointer(start: nil, count: 0)
+        var deadline: UInt64 = 0
+        var kind = RecordKind.deleted
+
+        var bytes: Int { MemoryLayout<RecordHeader>.size + key.count + value.count }
+
+        func write(to start: UnsafeMutableRawPointer) {
+            let valueBytes = kind == .live ? UInt32(value.count) : .max
+            let header = RecordHeader(keyBytes: UInt32(key.count), valueBytes: valueBytes, deadline: deadline)
+            start.storeBytes(of: header, as: RecordHeader.self)
+            let text = start + MemoryLayout<RecordHeader>.size
+            if let source = key.baseAddress { text.copyMemory(from: source, byteCount: key.count) }
+            if let source = value.baseAddress { (text + key.count).copyMemory(from: source, byteCount: value.count) }
+        }
+    }
+
+    static var headerBytes: Int { MemoryLayout<Header>.size }
+
+    let start: UnsafeRawPointer
+
+    var header: Header { start.loadUnaligned(as: Header.self) }
+    var bytes: Int { Int(start.loadUnaligned(as: UInt32.self)) }
+
+    /// Calls `body` with each record and its offset in the entry. False = a record does not fit into the entry.
+    @inline(__always) @discardableResult
+    func forEachRecord(_ body: (Record, _ offset: Int) -> Void) -> Bool {
+        var offset = Self.headerBytes
+        while offset < bytes {
+            let text = offset + MemoryLayout<RecordHeader>.size
+            guard text <= bytes else { return false }
+            let header = start.loadUnaligned(fromByteOffset: offset, as: RecordHeader.self)
+            let (keyBytes, isLive) = (Int(header.keyBytes), header.valueBytes != .max)
+            let valueBytes = isLive ? Int(header.valueBytes) : 0
+            guard keyBytes > 0, text + keyBytes + valueBytes <= bytes else { return false }
+            let record = Record(
+                key: UnsafeRawBufferPointer(start: start + text, count: keyBytes),
+                value: UnsafeRawBufferPointer(start: start + text + keyBytes, count: valueBytes),
+                deadline: header.deadline,
+                kind: isLive ? .live : .deleted
+            )
+            body(record, offset)
+            offset = text + keyBytes + valueBytes
+        }
+        return true
+    }
+
+    /// Calls `body` with each entry of `bytes`. False = an entry is cut off.
+    @inline(__always) @discardableResult
+    static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (StreamEntry) -> Void) -> Bool {
+        var offset = 0
+        while offset < bytes.count {
+            guard bytes.count - offset >= headerBytes else { return false }
+            let entry = StreamEntry(start: bytes.baseAddress.unsafelyUnwrapped + offset)
+            guard entry.bytes >= headerBytes, entry.bytes <= bytes.count - offset else { return false }
+            body(entry)
+            offset += entry.bytes
+        }
+        return true
+    }
+
+    /// Whether `bytes` are whole entries with whole records. `body` sees each record.
+    @inline(__always)
+    static func check(_ bytes: UnsafeRawBufferPointer, _ body: (Record) -> Void = { _ in }) -> Bool {
+        var isWhole = true
+        return forEach(in: bytes) { entry in
+            if !entry.forEachRecord({ record, _ in body(record) }) { isWhole = false }
+        } && isWhole
+    }
+}
+
+/// The part of a Store for one shard. Its entries follow it.
+struct Run: BitwiseCopyable {
+    var shard: UInt32
+    var entryBytes: UInt32
+    var view: UInt64
+    var commit: Version
+    /// The newest version that the primary has sent to this replica.
+    var sent: Version
+    /// The primary's `Follower.round`.
+    var round: UInt64
+
+    /// Calls `body` with each run of `bytes` and its entries. False = a run is cut off.
+    @inline(__always) @discardableResult
+    static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (Run, UnsafeRawBufferPointer) -> Void) -> Bool {
+        var offset = 0
+        while offset < bytes.count {
+            let first = offset + MemoryLayout<Run>.size
+            guard first <= bytes.count else { return false }
+            let run = bytes.loadUnaligned(fromByteOffset: offset, as: Run.self)
+            offset = first + Int(run.entryBytes)
+            guard offset <= bytes.count else { return false }
+            body(run, UnsafeRawBufferPointer(rebasing: bytes[first..<offset]))
+        }
+        return true
+    }
+}
+
+/// A replica's answer to a run.
+struct StreamPosition: BitwiseCopyable {
+    /// 0 = the node has no replica that takes this run.
+    var view: UInt64 = 0
+    var last = Version.none
+    var disk = DiskPosition()
+}
+
+/// How far a replica's disk has the durable entries.
+struct DiskPosition: BitwiseCopyable {
+    /// The flushes of all entries up to this one have ended.
+    var flushed = Version.none
+    /// Durable entries up to this one may be missing, because a flush failed.
+    var lost = Version.none
+}
+
+/// Turns deadlines by another node's monotonic clock into deadlines by this node's. They become later by the time in
+/// transit, and never earlier.
+struct ClockShift {
+    let theirs: UInt64
+    let ours: UInt64
+
+    func convert(_ deadline: UInt64) -> UInt64 {
+        deadline == 0 ? 0 : min(TimeToLive.latest, ours + min(TimeToLive.latest, deadline - min(deadline, theirs)))
+    }
+}
