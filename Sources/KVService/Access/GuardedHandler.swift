@@ -101,8 +101,6 @@ package final class GuardedHandler: RequestHandler {
         handler.ended(connection: connection)
     }
 
-    package func endPass(now: UInt64) -> Int { handler.endPass(now: now) }
-
     package func maintain(now: UInt64) -> Int { handler.maintain(now: now) }
 
     /// How many requests at the start need no word from here.
