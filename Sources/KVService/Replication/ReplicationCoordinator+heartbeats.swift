@@ -45,7 +45,8 @@ extension ReplicationCoordinator {
         peers[index].isAsked = false
         switch result {
         case .failure(let error):
-            peers[index].askAt = now + times.heartbeat / 2
+            // After a timeout it asks again at once: the node may have stood still for a moment.
+            peers[index].askAt = sentAt + times.heartbeat / 2
             // The connection broke: perhaps the process has ended, which the system knows at once.
             if error.code == .unavailable, peers[index].process > 0, !ended.contains(peers[index].process) {
                 actions.append(.findEnded([peers[index].process]))
@@ -168,6 +169,8 @@ extension ReplicationCoordinator {
     }
 
     mutating func unanswered(_ name: String) {
+        // R8: the request's time ran out while this process stood still.
+        guard now >= awakeAt + times.silence else { return }
         let index = peer(name)
         peers[index].stuckUntil = now + 2 * times.lease
         markShards(of: name)

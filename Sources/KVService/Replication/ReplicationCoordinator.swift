@@ -99,6 +99,8 @@ struct ReplicationCoordinator: Sendable {
     mutating func step(_ input: ReplicationInput, now: UInt64, wall: UInt64) -> [ReplicationAction] {
         self.now = max(self.now, now)
         self.wall = wall
+        // R8: a process that stood still has not given the others a chance. Any input may be the first after that.
+        if self.now > tickedAt + times.heartbeat { awakeAt = self.now }
         switch input {
         case .registry(let entries): for entry in entries { take(entry) }
         case .replaced(let result): replaced(result)
@@ -163,9 +165,6 @@ struct ReplicationCoordinator: Sendable {
     }
 
     private mutating func tick() {
-        // R8: a process that was itself held up, by a busy machine or a suspended one, has not given the others a
-        // chance.
-        if now > tickedAt + times.heartbeat { awakeAt = now }
         tickedAt = now
         for index in peers.indices { look(at: index) }
         for shard in waiting { mark(shard) }
