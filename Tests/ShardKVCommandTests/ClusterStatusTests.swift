@@ -104,6 +104,27 @@ import Testing
         #expect(different.text.hasPrefix("! shard 2: the replicas differ") && !different.isReady)
     }
 
+    @Test func recoverIsAdvisedOnlyForNodesThatNobodyReaches() throws {
+        var waiting = shard(1, .waiting)
+        waiting.awaited = ["n2"]
+        var said = try answer("n1", [waiting]).answer.get()
+        said.problems = ["shard 1: n1 waits for n2: check the network between them", "n2 does not answer, and so on"]
+        let n1 = ClusterStatus.Node(name: "n1", address: "", answer: .success(said))
+
+        let cutOff = ClusterStatus(map: try map(), nodes: [n1, answer("n2", [shard(1, .serving)])])
+        #expect(
+            cutOff.problems == [said.problems[0], "n1 does not reach n2, which runs: check the network between them"]
+        )
+        #expect(cutOff.objection(toRecovering: 1, without: "n2") == "n2 is there and answers")
+        #expect(cutOff.objection(toRecovering: 1, without: "n3") == "shard 1 is served by n2")
+        #expect(!ClusterStatus(map: try map(), nodes: [n1]).text.contains("shardkv recover"))
+
+        let silent = ClusterStatus.Node(name: "n2", address: "", answer: .failure(CommandFailure("refused")))
+        let lost = ClusterStatus(map: try map(), nodes: [n1, silent])
+        #expect(lost.problems[0].hasSuffix("shardkv recover --without n2") && !lost.problems.contains(said.problems[0]))
+        #expect(lost.objection(toRecovering: 1, without: "n2") == nil)
+    }
+
     @Test func whatAllNodesSayIsNamedOnce() {
         let lines = ClusterStatus.united([
             ["shards 1, 4: waiting for n3: recover --without n3", "the clock of n2 differs"],

@@ -89,7 +89,7 @@ extension ReplicationCoordinator {
     /// R8: a replica that may still read is not dropped.
     private func fate(of member: ShardView.Replica, _ replica: Replica) -> Fate {
         if ended.contains(member.process) { return .goes(isCertain: true) }
-        guard isOver(member) || isSilent(member.node) || replica.givenUp.contains(member.node) else { return .stays }
+        guard isOver(member) || isSilent(member.node) else { return .stays }
         if ablations.contains(.wait) { return .goes(isCertain: false) }
         // What an earlier process of this node may have granted, or others before this node was a member, counts as
         // this one's.

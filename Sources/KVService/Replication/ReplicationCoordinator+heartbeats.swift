@@ -55,6 +55,7 @@ extension ReplicationCoordinator {
             let isNew = peers[index].process != response.process
             heard(of: index, process: response.process)
             if peers[index].contactAt == 0 { markAll() }
+            if sentAt > peers[index].contactAt + times.silence { forgetGivenUp(name) }
             peers[index].contactAt = max(peers[index].contactAt, sentAt)
             for entry in response.views where incarnation > 0 {
                 take(RegistryEntry(key: entry.key, value: entry.value, revision: entry.revision))

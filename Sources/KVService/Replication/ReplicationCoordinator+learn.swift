@@ -36,7 +36,7 @@ extension ReplicationCoordinator {
             markAll()
         } else {
             _ = peer(name)
-            for index in replicas.indices { replicas[index].givenUp.remove(name) }
+            forgetGivenUp(name)
             markShards(of: name)
         }
     }

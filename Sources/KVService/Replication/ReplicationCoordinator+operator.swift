@@ -27,6 +27,11 @@ extension ReplicationCoordinator {
         mark(request.shard)
     }
 
+    /// The operator's word does not hold for a node that is back.
+    mutating func forgetGivenUp(_ name: String) {
+        for index in replicas.indices { replicas[index].givenUp.remove(name) }
+    }
+
     private func judge(_ request: RecoverRequest) -> RecoverResponse {
         func no(_ text: String) -> RecoverResponse { RecoverResponse(text: text, applies: false) }
         guard replicas.indices.contains(request.shard - 1) else {
@@ -48,6 +53,10 @@ extension ReplicationCoordinator {
         }
         var without = replica
         without.givenUp.insert(request.node)
+        let serving = view.members.filter { !hasLostMemory($0, without) && ($0.node == node || isInContact($0.node)) }
+        guard serving.isEmpty else {
+            return no("shard \(request.shard) goes on with \(serving.map(\.node).listed); nothing to do")
+        }
         return RecoverResponse(text: consequence(view, without), applies: true)
     }
 
@@ -55,9 +64,6 @@ extension ReplicationCoordinator {
     private func consequence(_ view: ShardView, _ replica: Replica) -> String {
         let shard = "shard \(replica.shard)"
         let others = view.members.filter { !hasLostMemory($0, replica) }.map(\.node)
-        if others.contains(where: { $0 == node || isInContact($0) }) {
-            return "\(shard) goes on with \(others.listed); nothing is lost"
-        }
         let awaited = others.isEmpty ? awaitedDisks(of: view, replica) : others
         if !awaited.isEmpty { return "\(shard) then waits for \(awaited.listed): what is not there is lost" }
         let complete = completeDisks(of: view, replica).map(\.node)

@@ -57,7 +57,7 @@ extension ReplicationCoordinator {
         return lossLines(within: Self.freshLossMilliseconds) + problems + clockProblems
     }
 
-    /// Shards that wait for a node which alone has their records.
+    /// Shards that wait for other nodes. Those may be well, so only the cluster's status advises `shardkv recover`.
     private var waitingProblems: [String] {
         var shards: [[String]: [Int]] = [:]
         for replica in replicas {
@@ -66,8 +66,7 @@ extension ReplicationCoordinator {
             shards[awaited, default: []].append(replica.shard)
         }
         return shards.sorted { $0.value[0] < $1.value[0] }.map { names, numbers in
-            "\(Self.list(numbers)): waiting for \(names.listed), which may have writes that no other node has: "
-                + "start \(names.listed), or continue without the data: shardkv recover --without \(names[0])"
+            "\(Self.list(numbers)): \(ClusterProblem.waiting(node, for: names))"
         }
     }
 
@@ -96,6 +95,10 @@ extension ReplicationCoordinator {
 
 /// Problems that a node and a client name in the same words.
 package enum ClusterProblem {
+    package static func waiting(_ node: String, for others: [String]) -> String {
+        "\(node) waits for \(others.listed): check the network between them"
+    }
+
     /// - Parameter shards: how many the map gives to the node.
     package static func silent(_ node: String, shards: Int) -> String {
         "\(node) does not answer, and \(shards) shard\(shards == 1 ? " lacks" : "s lack") a replica: "

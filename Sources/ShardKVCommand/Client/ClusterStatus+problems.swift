@@ -8,13 +8,7 @@ extension ClusterStatus {
     private static let fullShare = 0.9
 
     var problems: [String] {
-        // A node that refuses runs, though the others hear nothing of it.
-        let running = nodes.filter(\.isRefusal).map(\.name)
-        var problems =
-            unservedShards
-            + told(\.problems).filter { line in
-                !running.contains { line.hasPrefix("\($0) does not answer") }
-            }
+        var problems = unservedShards + waitingShards + told(checkedProblems)
         for node in nodes {
             switch node.answer {
             case .failure(let failure) where node.isRefusal: problems.append(failure.message.onOneLine)
@@ -46,6 +40,20 @@ extension ClusterStatus {
 
     // MARK: What nodes say
 
+    /// A node's problems, corrected by what this caller sees of the other nodes.
+    private func checkedProblems(of status: GetStatusResponse) -> [String] {
+        // Other lines name the nodes that answer nobody.
+        let explained = Set(status.shards.map(\.awaited)).filter { !$0.isEmpty && $0.allSatisfy(isSilent) }
+            .map { ClusterProblem.waiting(status.node, for: $0) }
+        return status.problems.compactMap { line in
+            if explained.contains(where: line.hasSuffix) { return nil }
+            guard let running = nodes.first(where: { !$0.isSilent && line.hasPrefix("\($0.name) does not answer") })
+            else { return line }
+            if running.isRefusal { return nil }
+            return "\(status.node) does not reach \(running.name), which runs: check the network between them"
+        }
+    }
+
     private func told(_ lines: (GetStatusResponse) -> [String]) -> [String] {
         Self.united(nodes.map { node in (try? node.answer.get()).map { lines($0).map(\.onOneLine) } ?? [] })
     }
@@ -75,6 +83,46 @@ extension ClusterStatus {
     }
 
     // MARK: What they show together
+
+    private func isSilent(_ name: String) -> Bool { nodes.contains { $0.name == name && $0.isSilent } }
+
+    /// Why `shardkv recover` must not give up a node's copy of a shard; nil = it may.
+    func objection(toRecovering shard: Int, without name: String) -> String? {
+        if nodes.contains(where: { $0.name == name && (try? $0.answer.get()) != nil }) {
+            return "\(name) is there and answers"
+        }
+        let serving = nodes.filter { node in
+            (try? node.answer.get())?.shards.contains { $0.shard == shard && [.serving, .leaving].contains($0.state) }
+                == true
+        }
+        return serving.isEmpty ? nil : "shard \(shard) is served by \(serving.map(\.name).listed)"
+    }
+
+    /// Shards that no node serves, and that wait for nodes which do not answer this caller either.
+    private var waitingShards: [String] {
+        guard nodes.count == map.nodes.count else { return [] }
+        var shards: [[String]: Set<Int>] = [:]
+        // A node names a wait only when it has lasted.
+        let lasting = nodes.compactMap { try? $0.answer.get() }.flatMap { status in
+            status.shards.filter { shard in
+                !shard.awaited.isEmpty
+                    && status.problems.contains {
+                        $0.hasSuffix(ClusterProblem.waiting(status.node, for: shard.awaited))
+                    }
+            }
+        }
+        for shard in lasting {
+            let isAway = { (name: String) in isSilent(name) || map.nodes[name] == nil }
+            guard shard.awaited.allSatisfy(isAway),
+                objection(toRecovering: shard.shard, without: shard.awaited[0]) == nil
+            else { continue }
+            shards[shard.awaited, default: []].insert(shard.shard)
+        }
+        return shards.map { names, numbers in
+            "\(numbers.sorted().listedShards): waiting for \(names.listed), which may have writes that no other node "
+                + "has: start \(names.listed), or continue without the data: shardkv recover --without \(names[0])"
+        }.sorted()
+    }
 
     /// Shards all of whose nodes are away.
     private var unservedShards: [String] {

@@ -13,7 +13,8 @@ struct RecoverCommand: AsyncParsableCommand {
         abstract: "Let a shard go on without a node that will not come back.",
         discussion: """
             A shard waits for a node that may have records which no other node has. If that node is lost for good, \
-            this command ends the wait. It first prints what will be lost, and asks. It needs the permission \
+            this command ends the wait. It refuses while that node answers, or any node serves the shard. It first \
+            prints what will be lost, and asks. It needs the permission \
             administer, or access to the registry: run it as the servers' user on their machine, or add their \
             --registry.
 
@@ -38,11 +39,7 @@ struct RecoverCommand: AsyncParsableCommand {
     @OptionGroup var options: ClientOptions
 
     func run() async throws {
-        let status = try await options.withClient { client throws(CommandFailure) in
-            let map = try await options.shardMap(of: client)
-            let names = options.node.map { [$0] } ?? map.nodeNames.filter { $0 != without }
-            return await ClusterStatus.ask(client, map, nodes: names, timeout: options.plainTimeout)
-        }
+        let status = try await askAllNodes()
         if let shard, !status.map.shards.contains(shard) {
             throw CommandFailure("there is no shard \(shard): the shard map has 1 to \(status.map.numShards)")
         }
@@ -56,6 +53,7 @@ struct RecoverCommand: AsyncParsableCommand {
         var plans: [(shard: Int, nodes: [String])] = []
         for shard in shard.map({ [$0] }) ?? waiting {
             let plan = try await ask(servers, names, shard, isConfirmed: false)
+            try requireLost(shard, status)
             guard let first = plan.first(where: \.answer.applies) else {
                 throw CommandFailure(plan.first?.answer.text ?? "no node of the shard map answers")
             }
@@ -64,12 +62,27 @@ struct RecoverCommand: AsyncParsableCommand {
         }
         if plans.isEmpty { throw CommandFailure("no node says that a shard waits for \(without): see shardkv status") }
         guard try isConfirmed() else { throw CommandFailure("nothing was changed") }
+        // A person may have taken minutes to answer.
+        let latest = yes ? status : try await askAllNodes()
+        for (shard, _) in plans { try requireLost(shard, latest) }
         for (shard, nodes) in plans {
             guard try await ask(servers, nodes, shard, isConfirmed: true).contains(where: \.answer.applies) else {
                 throw CommandFailure("shard \(shard) was not changed: see shardkv status")
             }
             try StandardStream.output.write("shard \(shard) goes on without \(without)\n")
         }
+    }
+
+    private func askAllNodes() async throws -> ClusterStatus {
+        try await options.withClient { client throws(CommandFailure) in
+            await ClusterStatus.ask(client, try await options.shardMap(of: client), timeout: options.plainTimeout)
+        }
+    }
+
+    /// A node that is cut off takes the others for lost. Only a caller that asks all of them knows better.
+    private func requireLost(_ shard: Int, _ status: ClusterStatus) throws(CommandFailure) {
+        guard let objection = status.objection(toRecovering: shard, without: without) else { return }
+        throw CommandFailure("nothing was changed: \(objection); see shardkv status")
     }
 
     private func connect(to map: ShardMap, registry: RegistryOptions) async throws(CommandFailure) -> NodeConnections {
