@@ -32,4 +32,24 @@ import Testing
         #expect(cluster.viewCount == views, "\(cluster.events.joined(separator: "\n"))")
         #expect(members(cluster) == ["n1", "n2"])
     }
+
+    @Test func primariesAreSpreadAsTheMapListsThem() throws {
+        let orders = [["n1", "n2", "n3"], ["n2", "n3", "n1"], ["n3", "n2", "n1"]]
+        let owners = (0..<18).map { orders[$0 % 3] }
+        let (cluster, map) = try makeCluster(owners, ["n1", "n2", "n3"])
+        func expectSpread(without away: String? = nil) {
+            for round in 0..<25 {
+                #expect(cluster.set("key\(round)", "value", on: "n2") == "done")
+                cluster.run(milliseconds: 200)
+            }
+            #expect(map.shards.map { members(cluster, of: $0).first } == owners.map { $0.first { $0 != away } })
+        }
+        expectSpread()
+        cluster.crash("n3")
+        cluster.run(milliseconds: 1500)
+        expectSpread(without: "n3")
+        cluster.start("n3")
+        #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
+        expectSpread()
+    }
 }

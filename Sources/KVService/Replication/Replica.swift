@@ -45,6 +45,8 @@ struct Replica: Sendable {
     var gatherAt: UInt64 = 0
     /// It was the primary, and the next one has not asked yet what it has taken.
     var owesHandover = false
+    /// It is this shard's turn to go to the primary that the map prefers.
+    var mayHandOver = false
 
     // MARK: Changing the view
 

@@ -64,6 +64,7 @@ extension ReplicationCoordinator {
             }
         }
         next.joining.removeAll { isOver($0) || isSilent($0.node) }
+        if replica.mayHandOver, let members = preferredOrder(replica) { next.members = members }
         if !wanted.contains(node), canLeave(next, wanted) {
             if next.members[0].node == node {
                 // R6: it hands over in one view and goes in the next.

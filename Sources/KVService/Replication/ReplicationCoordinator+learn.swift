@@ -62,6 +62,7 @@ extension ReplicationCoordinator {
             replica.change = changeCount
             replica.learnedAt = now
             replica.isInDoubt = false
+            replica.mayHandOver = false
             replica.givenUp = []
             if joined > 0, view.member(node) != nil, replica.memberSince == 0 {
                 replica.isComplete = true

@@ -61,6 +61,7 @@ struct ReplicationCoordinator: Sendable {
     var hasNewGrants = false
     var copyCount = 0
     var findEndedAt: UInt64 = 0
+    var spreadAt: UInt64 = 0
 
     /// The step's time, by the steady clock and by the wall clock.
     var now: UInt64
@@ -168,6 +169,7 @@ struct ReplicationCoordinator: Sendable {
         tickedAt = now
         for index in peers.indices { look(at: index) }
         for shard in waiting { mark(shard) }
+        spreadPrimaries()
         findEnded()
         askForGrants()
     }

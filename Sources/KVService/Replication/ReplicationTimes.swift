@@ -13,6 +13,8 @@ package struct ReplicationTimes: Sendable {
     package var silence: UInt64 { lease / 2 }
     /// A node that hears less than half of the others lets them act first.
     package var isolation: UInt64 { 3 * lease }
+    /// How long a view must have lasted before its primary hands over to a node that the map prefers.
+    package var settling: UInt64 { 3 * lease }
     /// How long a replica may take to flush a durable write.
     package var flush: UInt64 { 3 * lease }
     /// How long a large value may travel. Such messages have a connection of their own, so heartbeats pass them.
