@@ -43,11 +43,11 @@ import Testing
         #expect(isN2Stale(cluster, afterViews: 1) == (rule != nil))
     }
 
-    /// R8: n3 joins, becomes a member and drops n2, which never had a grant of n3.
+    /// R8: n3 joins, becomes a member and drops n2, whose last grant of n3 has expired.
     @Test(arguments: [nil, Ablation.newWait]) func aNewMemberWaitsForOthersGrants(without rule: Ablation?) throws {
         let cluster = try cluster(["n1", "n2"], ["n1", "n2", "n3"], without: rule)
         cluster.network.refused = [Link("n2", "n3")]
-        cluster.run(milliseconds: 2000)
+        cluster.run(milliseconds: 1100)
         cutOffN2(cluster)
         cluster.network.refused.insert(Link("n3", "n2"))
         cluster.publish(try makeMap([["n1", "n2", "n3"]]))

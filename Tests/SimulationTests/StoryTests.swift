@@ -92,7 +92,7 @@ import Testing
         cluster.run(milliseconds: 1000)
         cluster.registry.cutOff = ["n2"]
         cluster.startTwin("n1", callers: ["client"])
-        cluster.run(milliseconds: 2000)
+        cluster.run(milliseconds: 1200)
         cluster.cut(Link("n1", "n2"), holds: false)
         #expect((cluster.get("key", on: "n2") == "old") == isRuleOff, "\(cluster.events.joined(separator: "\n"))")
     }

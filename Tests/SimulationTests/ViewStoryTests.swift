@@ -52,4 +52,33 @@ import Testing
         #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
         expectSpread()
     }
+
+    /// R8: connections fail in one direction only, and all nodes reach the registry.
+    @Test(arguments: ["n1", "n2"], [true, false])
+    func aNodeWithHalfANetworkGoes(sick: String, cannotDialOut: Bool) throws {
+        let nodes = ["n1", "n2", "n3"]
+        let (cluster, map) = try makeCluster([nodes])
+        cluster.run(milliseconds: 4000)
+        let (healthy, views) = (nodes.filter { $0 != sick }, cluster.viewCount)
+        cluster.network.refused = Set(healthy.map { cannotDialOut ? Link(sick, $0) : Link($0, sick) })
+        cluster.run(milliseconds: 2500)
+        #expect(cluster.set("key", "value", on: "n3") == "done")
+        cluster.run(milliseconds: 8000)
+        #expect(members(cluster) == healthy && cluster.viewCount == views + 1)
+        cluster.mendAll()
+        #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
+    }
+
+    /// R8: the healthy nodes cannot change the view for a long time.
+    @Test(arguments: [["n1", "n2"], ["n1", "n2", "n3"]])
+    func aNodeThatCannotDialOutDropsNobody(nodes: [String]) throws {
+        let (cluster, _) = try makeCluster([nodes], nodes)
+        cluster.run(milliseconds: 4000)
+        cluster.network.refused = [Link("n1", "n2"), Link("n1", "n3")]
+        cluster.registry.cutOff = ["n2", "n3"]
+        cluster.run(milliseconds: 8000)
+        #expect(members(cluster).sorted() == nodes)
+        cluster.registry.cutOff = []
+        #expect(cluster.run(atMost: 2000) { members(cluster).sorted() == Array(nodes.dropFirst()) })
+    }
 }

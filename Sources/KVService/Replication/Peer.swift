@@ -10,6 +10,9 @@ struct Peer: Sendable {
     var process: UInt64 = 0
     /// When the last heartbeat was sent that it answered.
     var contactAt: UInt64 = 0
+    /// When its last heartbeat arrived, and from which of its processes.
+    var askedAt: UInt64 = 0
+    var askingProcess: UInt64 = 0
     /// Until when it lets this node read, and which of its processes said so.
     var grantUntil: UInt64 = 0
     var grantingProcess: UInt64 = 0

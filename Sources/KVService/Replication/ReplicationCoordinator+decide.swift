@@ -56,7 +56,7 @@ extension ReplicationCoordinator {
             case .stays: break
             case .waits: waits = true
             case .goes(let isCertain):
-                if isCertain || !isIsolated(since: replica.learnedAt, from: member.node) {
+                if isCertain || !defers(to: member, since: replica.learnedAt) {
                     next.members.removeAll { $0 == member }
                 } else {
                     waits = true
@@ -99,14 +99,17 @@ extension ReplicationCoordinator {
         return now >= max(start, granted) ? .goes(isCertain: false) : .waits
     }
 
-    /// Cut off from most nodes, it lets them act first: they are right.
-    private func isIsolated(since learnedAt: UInt64, from name: String) -> Bool {
+    /// R8: a node that is cut off from most others is probably the faulty one, so it lets them act first.
+    private func defers(to member: ShardView.Replica, since learnedAt: UInt64) -> Bool {
         let others = peers.indices.filter { index in
             map?.nodes[peers[index].name] != nil && peers[index].contactAt > 0 && !ended.contains(peers[index].process)
         }
-        guard others.count > 1, 2 * others.count(where: isSilent) > others.count else { return false }
-        let contactAt = peerIndex[name].map { peers[$0].contactAt } ?? 0
-        return now < max(learnedAt, contactAt, awakeAt) + times.isolation
+        guard 2 * others.count(where: isSilent) > others.count else { return false }
+        let peer = peers[peerIndex[member.node]!]
+        // The member lives, and this node cannot reach it. The member will drop this node.
+        let isAsking = peer.askingProcess == member.process && now < peer.askedAt + times.lease
+        if isAsking && peer.askedAt > peer.contactAt + times.silence { return true }
+        return others.count > 1 && now < max(learnedAt, min(peer.contactAt, peer.askedAt), awakeAt) + times.isolation
     }
 
     // MARK: Joining (R9)
@@ -154,13 +157,18 @@ extension ReplicationCoordinator {
     func isInContact(_ name: String) -> Bool {
         guard let index = peerIndex[name] else { return false }
         return peers[index].contactAt > 0 && now <= peers[index].contactAt + times.silence
-            && now >= peers[index].stuckUntil
+            && now >= peers[index].stuckUntil && !isMute(index)
     }
 
     func isSilent(_ name: String) -> Bool { peerIndex[name].map(isSilent) ?? true }
 
     func isSilent(_ index: Int) -> Bool {
         let heardAt = max(peers[index].contactAt, peers[index].knownSince, awakeAt)
-        return now > heardAt + times.silence || now < peers[index].stuckUntil
+        return now > heardAt + times.silence || now < peers[index].stuckUntil || isMute(index)
+    }
+
+    /// Its requests do not arrive, so it can neither get a grant nor send writes.
+    private func isMute(_ index: Int) -> Bool {
+        now > max(peers[index].askedAt, peers[index].knownSince, awakeAt) + times.muteness
     }
 }

@@ -141,6 +141,7 @@ extension ReplicationCoordinator {
         guard incarnation > 0, peerIndex[request.node] != nil else { return }
         let index = peer(request.node)
         heard(of: index, process: request.process)
+        (peers[index].askedAt, peers[index].askingProcess) = (now, request.process)
         let known = request.knownProcess == process ? request.knownChange : 0
         let isBehind = request.knownProcess != process || known < changeCount
         if isBehind {

@@ -11,6 +11,8 @@ package struct ReplicationTimes: Sendable {
     package var heartbeat: UInt64 { lease / 5 }
     /// A node that has not answered for so long is silent.
     package var silence: UInt64 { lease / 2 }
+    /// A node that answers, but whose own heartbeats have not arrived for so long, is silent too.
+    package var muteness: UInt64 { 3 * lease / 2 }
     /// A node that hears less than half of the others lets them act first.
     package var isolation: UInt64 { 3 * lease }
     /// How long a view must have lasted before its primary hands over to a node that the map prefers.
@@ -30,7 +32,8 @@ package struct ReplicationTimes: Sendable {
         precondition(lease >= 100, "a lease is longer than what a busy machine takes to run a thread")
         precondition(silence >= 2 * heartbeat, "one lost heartbeat is no silence")
         precondition(held < lease, "the holder stops before the grant is over")
-        precondition(isolation > lease, "the larger side of a partition acts first")
+        precondition(muteness > 2 * silence + heartbeat, "a node that waits for lost answers is not mute")
+        precondition(isolation > muteness, "the larger side of a partition acts first")
         precondition(
             Sweeper.tombstoneRetentionMilliseconds > longestCall + 2 * bulk,
             "a tombstone outlives what may be under way"
