@@ -28,7 +28,7 @@ extension Node {
             guard replica.joined > 0, let view = replica.view else { return false }
             return map.members(of: replica.shard).contains { view.member($0) == nil }
         }
-        gauges.emptiedShards = coordinator.losses.reduce(0) { $0 + $1.shards.count }
+        gauges.emptiedShards = coordinator.lossCount
         for peer in coordinator.peers where map.nodes[peer.name] != nil {
             gauges.peers[peer.name] = .init(isUp: !peer.isReported, clockAheadMilliseconds: peer.clockAhead)
         }

@@ -24,6 +24,21 @@ package struct ShardView: Sendable, Hashable {
         }
     }
 
+    /// All nodes that had all records of the shard lost them (R10).
+    package struct Loss: Sendable, Hashable {
+        package var nodes: [String]
+        /// The nodes with whose older disks the shard went on; none = it began empty.
+        package var disks: [String]
+        /// When, since 1970.
+        package var wallMilliseconds: UInt64
+
+        package init(nodes: [String], disks: [String], wallMilliseconds: UInt64) {
+            self.nodes = nodes
+            self.disks = disks
+            self.wallMilliseconds = wallMilliseconds
+        }
+    }
+
     /// From 2 on: requests use 0 and 1 for "no view".
     package var number: UInt64
     /// In-sync replicas: written and read. The first one is the primary.
@@ -33,6 +48,8 @@ package struct ShardView: Sendable, Hashable {
     /// Earlier replicas whose disks have what is left of the shard: the primary merges it before it answers. Empty in
     /// most views.
     package var recovering: [Replica]
+    /// The shard's last loss of records, which every later view keeps.
+    package var loss: Loss?
     /// The number of the view in which the shard last began empty, or with outdated records.
     package var began: UInt64
 
@@ -75,8 +92,13 @@ extension ShardView {
             replicas.map { "[\(JSONText.quoted($0.node)), \($0.incarnation), \($0.process), \($0.joined)]" }
                 .joined(separator: ", ")
         }
+        func names(_ names: [String]) -> String { "[\(names.map(JSONText.quoted).joined(separator: ", "))]" }
         var text =
             "{\"view\": \(number), \"began\": \(began), \"members\": [\(list(members))], \"joining\": [\(list(joining))]"
+        if let loss {
+            text += ", \"lostAt\": \(loss.wallMilliseconds), \"lostBy\": \(names(loss.nodes))"
+            text += ", \"olderDisks\": \(names(loss.disks))"
+        }
         if !recovering.isEmpty { text += ", \"recovering\": [\(list(recovering))]" }
         return Array((text + "}").utf8)
     }
@@ -90,6 +112,9 @@ extension ShardView {
         let recovering = document["recovering"] == nil ? [] : Self.replicas(document["recovering"])
         guard let recovering else { return nil }
         self.init(number: number, members: members, joining: joining, recovering: recovering, began: began)
+        loss = document.number("lostAt").map {
+            Loss(nodes: document.strings("lostBy"), disks: document.strings("olderDisks"), wallMilliseconds: $0)
+        }
     }
 
     private static func replicas(_ value: JSONValue?) -> [Replica]? {
@@ -212,6 +237,11 @@ private struct RegistryDocument {
     func numbers(_ name: String) -> [UInt64] {
         guard case .array(let items)? = self[name] else { return [] }
         return items.compactMap { if case .number(let text) = $0 { UInt64(text) } else { nil } }
+    }
+
+    func strings(_ name: String) -> [String] {
+        guard case .array(let items)? = self[name] else { return [] }
+        return items.compactMap { if case .string(let text) = $0 { text } else { nil } }
     }
 
     func string(_ name: String) -> String? {

@@ -81,4 +81,19 @@ import Testing
         cluster.registry.cutOff = []
         #expect(cluster.run(atMost: 2000) { members(cluster).sorted() == Array(nodes.dropFirst()) })
     }
+
+    /// R10
+    @Test func aLossIsToldByProcessesThatStartedLater() throws {
+        let nodes = ["n1", "n2"]
+        let (cluster, map) = try makeCluster([nodes], nodes)
+        for names in [nodes, ["n1"], ["n2"]] {
+            for name in names { cluster.crash(name) }
+            for name in names { cluster.start(name) }
+            #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) })
+        }
+        for process in cluster.processes.values {
+            let problems = process.node.status(now: 0).problems
+            #expect(problems.count == 1 && problems[0].hasPrefix("shard 1: began empty, since n1 and n2 lost"))
+        }
+    }
 }

@@ -27,7 +27,12 @@ extension ReplicationCoordinator {
             guard wanted.contains(node) else { return .stay }
             return .change(emptyView(after: replica.view, wanted))
         }
-        if isLost(view, replica) { return decideAfterLoss(view, replica, wanted) }
+        if isLost(view, replica) {
+            let decision = decideAfterLoss(view, replica, wanted)
+            guard case .change(var next) = decision else { return decision }
+            next.loss = next.began == next.number ? loss(from: view, to: next) : view.loss
+            return .change(next)
+        }
         if view.member(node)?.joined == replica.joined { return decideAsMember(view, replica, wanted, assigned) }
         if view.joiner(node)?.joined == replica.joined { return decideWhileJoining(view, replica, wanted) }
         return decideFromOutside(view, replica, wanted)

@@ -125,10 +125,9 @@ extension ReplicationCoordinator {
     private mutating func report(_ shard: Int, _ view: ShardView, after old: ShardView?, joined: UInt64) {
         let isMember = joined > 0 && view.member(node) != nil
         let wasReplica = old?.replica(node)?.incarnation == incarnation
-        if isMember, view.began == view.number, let lost = old?.members, !lost.isEmpty {
-            let loss = RecordLoss(nodes: lost.map(\.node).sorted(), disks: view.recovering.map(\.node).sorted())
-            note(loss, of: shard)
-            self.lost[loss, default: []].append(shard)
+        if isMember, view.began == view.number, let loss = view.loss {
+            lossCount += 1
+            lost[RecordLoss(nodes: loss.nodes, disks: loss.disks), default: []].append(shard)
         } else if isMember && old?.member(node)?.joined != joined {
             actions.append(.report(.serving(shard: shard, view: view.number, members: view.members.map(\.node))))
         } else if joined == 0 && wasReplica {

@@ -6,41 +6,27 @@ import KVWire
 /// All nodes say the same of one thing, so that the cluster's status names it once. A line about shards begins with
 /// their numbers, `shards 1, 4: …`: the status unites those of all nodes.
 extension ReplicationCoordinator {
-    /// Shards that lost their records at one time.
-    struct Loss: Sendable {
-        var shards: [Int]
-        let loss: RecordLoss
-        /// Milliseconds since 1970.
-        let wall: UInt64
-    }
-
     /// For so long an operator is told of a loss.
     private static let lossMilliseconds: UInt64 = 24 * 3600 * 1000
     /// For so long a loss is a problem, and the cluster is not called ready.
     private static let freshLossMilliseconds: UInt64 = 600_000
-    /// What is lost within that time is one loss.
-    private static let sameLossMilliseconds: UInt64 = 60_000
     /// A clock that is further off is worth a word.
     static let clockMilliseconds: Int64 = 2000
-
-    mutating func note(_ loss: RecordLoss, of shard: Int) {
-        losses.removeAll { wall > $0.wall + Self.lossMilliseconds }
-        if let last = losses.indices.last, losses[last].loss == loss,
-            wall < losses[last].wall + Self.sameLossMilliseconds
-        {
-            losses[last].shards.append(shard)
-        } else {
-            losses.append(Loss(shards: [shard], loss: loss, wall: wall))
-        }
-    }
 
     /// What is over, and worth a word for a day.
     var notices: [String] { lossLines(within: Self.lossMilliseconds) }
 
     private func lossLines(within milliseconds: UInt64) -> [String] {
-        losses.filter { wall <= $0.wall + milliseconds }.map { loss in
-            let isAvoidable = loss.loss.disks.isEmpty && !loss.loss.nodes.contains(where: hasDisk)
-            return "\(Self.list(loss.shards)): \(loss.loss.text)"
+        var shards: [RecordLoss: [Int]] = [:]
+        for replica in replicas {
+            guard let loss = replica.view?.loss, wall - min(wall, loss.wallMilliseconds) <= milliseconds else {
+                continue
+            }
+            shards[RecordLoss(nodes: loss.nodes, disks: loss.disks), default: []].append(replica.shard)
+        }
+        return shards.sorted { $0.value[0] < $1.value[0] }.map { loss, numbers in
+            let isAvoidable = loss.disks.isEmpty && !loss.nodes.contains(where: hasDisk)
+            return "\(Self.list(numbers)): \(loss.text)"
                 + (isAvoidable ? "; servers with --data-dir keep them on disks" : "")
         }
     }

@@ -52,6 +52,14 @@ extension ReplicationCoordinator {
         return .change(ShardView(number: number, members: [joiner ?? mine], recovering: sources, began: began))
     }
 
+    func loss(from view: ShardView, to next: ShardView) -> ShardView.Loss {
+        ShardView.Loss(
+            nodes: view.members.map(\.node).sorted(),
+            disks: next.recovering.map(\.node).sorted(),
+            wallMilliseconds: wall
+        )
+    }
+
     /// The replicas that had every acknowledged write, and left a disk. A primary that still merges those of others
     /// does not count.
     private func disks(of view: ShardView, _ replica: Replica) -> [ShardView.Replica] {

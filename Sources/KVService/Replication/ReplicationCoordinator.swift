@@ -39,7 +39,8 @@ struct ReplicationCoordinator: Sendable {
     var peers: [Peer] = []
     var peerIndex: [String: Int] = [:]
     var replicas: [Replica]
-    var losses: [Loss] = []
+    /// How often a shard has lost its records and gone on at this process.
+    var lossCount = 0
     /// Shards of this step that the others went on with alone, and those that began empty by who had lost them.
     var dropped: [Int] = []
     var lost: [RecordLoss: [Int]] = [:]
