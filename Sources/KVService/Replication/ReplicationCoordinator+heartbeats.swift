@@ -45,7 +45,8 @@ extension ReplicationCoordinator {
         peers[index].isAsked = false
         switch result {
         case .failure(let error):
-            peers[index].askAt = now + times.heartbeat / 2
+            // After a timeout it asks again at once: the node may have stood still for a moment.
+            peers[index].askAt = sentAt + times.heartbeat / 2
             // The connection broke: perhaps the process has ended, which the system knows at once.
             if error.code == .unavailable, peers[index].process > 0, !ended.contains(peers[index].process) {
                 actions.append(.findEnded([peers[index].process]))
@@ -54,6 +55,7 @@ extension ReplicationCoordinator {
             let isNew = peers[index].process != response.process
             heard(of: index, process: response.process)
             if peers[index].contactAt == 0 { markAll() }
+            if sentAt > peers[index].contactAt + times.silence { forgetGivenUp(name) }
             peers[index].contactAt = max(peers[index].contactAt, sentAt)
             for entry in response.views where incarnation > 0 {
                 take(RegistryEntry(key: entry.key, value: entry.value, revision: entry.revision))
@@ -139,6 +141,7 @@ extension ReplicationCoordinator {
         guard incarnation > 0, peerIndex[request.node] != nil else { return }
         let index = peer(request.node)
         heard(of: index, process: request.process)
+        (peers[index].askedAt, peers[index].askingProcess) = (now, request.process)
         let known = request.knownProcess == process ? request.knownChange : 0
         let isBehind = request.knownProcess != process || known < changeCount
         if isBehind { response.views = replicas.compactMap { $0.change > known ? $0.viewEntry : nil } }
@@ -159,6 +162,8 @@ extension ReplicationCoordinator {
     }
 
     mutating func unanswered(_ name: String) {
+        // R8: the request's time ran out while this process stood still.
+        guard now >= awakeAt + times.silence else { return }
         let index = peer(name)
         peers[index].stuckUntil = now + 2 * times.lease
         markShards(of: name)

@@ -36,7 +36,7 @@ extension ReplicationCoordinator {
             markAll()
         } else {
             _ = peer(name)
-            for index in replicas.indices { replicas[index].givenUp.remove(name) }
+            forgetGivenUp(name)
             markShards(of: name)
         }
     }
@@ -62,6 +62,7 @@ extension ReplicationCoordinator {
             replica.change = changeCount
             replica.learnedAt = now
             replica.isInDoubt = false
+            replica.mayHandOver = false
             replica.givenUp = []
             if joined > 0, view.member(node) != nil, replica.memberSince == 0 {
                 replica.isComplete = true
@@ -120,10 +121,9 @@ extension ReplicationCoordinator {
     private mutating func report(_ shard: Int, _ view: ShardView, after old: ShardView?, joined: UInt64) {
         let isMember = joined > 0 && view.member(node) != nil
         let wasReplica = old?.replica(node)?.incarnation == incarnation
-        if isMember, view.began == view.number, let lost = old?.members, !lost.isEmpty {
-            let loss = RecordLoss(nodes: lost.map(\.node).sorted(), disks: view.recovering.map(\.node).sorted())
-            note(loss, of: shard)
-            self.lost[loss, default: []].append(shard)
+        if isMember, view.began == view.number, let loss = view.loss {
+            lossCount += 1
+            lost[RecordLoss(nodes: loss.nodes, disks: loss.disks), default: []].append(shard)
         } else if isMember && old?.member(node)?.joined != joined {
             actions.append(.report(.serving(shard: shard, view: view.number, members: view.members.map(\.node))))
         } else if joined == 0 && wasReplica {

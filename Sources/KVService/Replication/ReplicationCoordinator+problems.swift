@@ -6,41 +6,27 @@ import KVWire
 /// All nodes say the same of one thing, so that the cluster's status names it once. A line about shards begins with
 /// their numbers, `shards 1, 4: …`: the status unites those of all nodes.
 extension ReplicationCoordinator {
-    /// Shards that lost their records at one time.
-    struct Loss: Sendable {
-        var shards: [Int]
-        let loss: RecordLoss
-        /// Milliseconds since 1970.
-        let wall: UInt64
-    }
-
     /// For so long an operator is told of a loss.
     private static let lossMilliseconds: UInt64 = 24 * 3600 * 1000
     /// For so long a loss is a problem, and the cluster is not called ready.
     private static let freshLossMilliseconds: UInt64 = 600_000
-    /// What is lost within that time is one loss.
-    private static let sameLossMilliseconds: UInt64 = 60_000
     /// A clock that is further off is worth a word.
     static let clockMilliseconds: Int64 = 2000
-
-    mutating func note(_ loss: RecordLoss, of shard: Int) {
-        losses.removeAll { wall > $0.wall + Self.lossMilliseconds }
-        if let last = losses.indices.last, losses[last].loss == loss,
-            wall < losses[last].wall + Self.sameLossMilliseconds
-        {
-            losses[last].shards.append(shard)
-        } else {
-            losses.append(Loss(shards: [shard], loss: loss, wall: wall))
-        }
-    }
 
     /// What is over, and worth a word for a day.
     var notices: [String] { lossLines(within: Self.lossMilliseconds) }
 
     private func lossLines(within milliseconds: UInt64) -> [String] {
-        losses.filter { wall <= $0.wall + milliseconds }.map { loss in
-            let isAvoidable = loss.loss.disks.isEmpty && !loss.loss.nodes.contains(where: hasDisk)
-            return "\(Self.list(loss.shards)): \(loss.loss.text)"
+        var shards: [RecordLoss: [Int]] = [:]
+        for replica in replicas {
+            guard let loss = replica.view?.loss, wall - min(wall, loss.wallMilliseconds) <= milliseconds else {
+                continue
+            }
+            shards[RecordLoss(nodes: loss.nodes, disks: loss.disks), default: []].append(replica.shard)
+        }
+        return shards.sorted { $0.value[0] < $1.value[0] }.map { loss, numbers in
+            let isAvoidable = loss.disks.isEmpty && !loss.nodes.contains(where: hasDisk)
+            return "\(Self.list(numbers)): \(loss.text)"
                 + (isAvoidable ? "; servers with --data-dir keep them on disks" : "")
         }
     }
@@ -57,7 +43,7 @@ extension ReplicationCoordinator {
         return lossLines(within: Self.freshLossMilliseconds) + problems + clockProblems
     }
 
-    /// Shards that wait for a node which alone has their records.
+    /// Shards that wait for other nodes. Those may be well, so only the cluster's status advises `shardkv recover`.
     private var waitingProblems: [String] {
         var shards: [[String]: [Int]] = [:]
         for replica in replicas {
@@ -66,8 +52,7 @@ extension ReplicationCoordinator {
             shards[awaited, default: []].append(replica.shard)
         }
         return shards.sorted { $0.value[0] < $1.value[0] }.map { names, numbers in
-            "\(Self.list(numbers)): waiting for \(names.listed), which may have writes that no other node has: "
-                + "start \(names.listed), or continue without the data: shardkv recover --without \(names[0])"
+            "\(Self.list(numbers)): \(ClusterProblem.waiting(node, for: names))"
         }
     }
 
@@ -96,6 +81,10 @@ extension ReplicationCoordinator {
 
 /// Problems that a node and a client name in the same words.
 package enum ClusterProblem {
+    package static func waiting(_ node: String, for others: [String]) -> String {
+        "\(node) waits for \(others.listed): check the network between them"
+    }
+
     /// - Parameter shards: how many the map gives to the node.
     package static func silent(_ node: String, shards: Int) -> String {
         "\(node) does not answer, and \(shards) shard\(shards == 1 ? " lacks" : "s lack") a replica: "

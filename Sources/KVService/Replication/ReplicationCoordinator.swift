@@ -39,7 +39,8 @@ struct ReplicationCoordinator: Sendable {
     var peers: [Peer] = []
     var peerIndex: [String: Int] = [:]
     var replicas: [Replica]
-    var losses: [Loss] = []
+    /// How often a shard has lost its records and gone on at this process.
+    var lossCount = 0
     /// Shards of this step that the others went on with alone, and those that began empty by who had lost them.
     var dropped: [Int] = []
     var lost: [RecordLoss: [Int]] = [:]
@@ -61,6 +62,7 @@ struct ReplicationCoordinator: Sendable {
     var hasNewGrants = false
     var copyCount = 0
     var findEndedAt: UInt64 = 0
+    var spreadAt: UInt64 = 0
 
     /// The step's time, by the steady clock and by the wall clock.
     var now: UInt64
@@ -99,6 +101,8 @@ struct ReplicationCoordinator: Sendable {
     mutating func step(_ input: ReplicationInput, now: UInt64, wall: UInt64) -> [ReplicationAction] {
         self.now = max(self.now, now)
         self.wall = wall
+        // R8: a process that stood still has not given the others a chance. Any input may be the first after that.
+        if self.now > tickedAt + times.heartbeat { awakeAt = self.now }
         switch input {
         case .registry(let entries): for entry in entries { take(entry) }
         case .replaced(let result): replaced(result)
@@ -166,12 +170,10 @@ struct ReplicationCoordinator: Sendable {
     }
 
     private mutating func tick() {
-        // R8: a process that was itself held up, by a busy machine or a suspended one, has not given the others a
-        // chance.
-        if now > tickedAt + times.heartbeat { awakeAt = now }
         tickedAt = now
         for index in peers.indices { look(at: index) }
         for shard in waiting { mark(shard) }
+        spreadPrimaries()
         findEnded()
         askForGrants()
     }

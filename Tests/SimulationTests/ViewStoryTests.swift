@@ -1,0 +1,99 @@
+import KVService
+import KVSharding
+import KVWire
+import Simulation
+import Testing
+
+/// Which nodes stay members of a shard, and which one is its primary.
+@Suite struct ViewStoryTests {
+    /// The primary first, by the newest view that a node knows.
+    private func members(_ cluster: SimulatedCluster, of shard: Int = 1) -> [String] {
+        let shards = cluster.processes.values.flatMap { $0.node.status(now: 0).shards }.filter { $0.shard == shard }
+        return shards.max { $0.view < $1.view }?.members.map(\.node) ?? []
+    }
+
+    /// R8: the primary stands still while a write is on its way to the other replica.
+    @Test(arguments: [550, 650] as [UInt64]) func aPauseOfThePrimaryDropsNobody(milliseconds: UInt64) throws {
+        let (cluster, _) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
+            $0.network.conditions.delayMilliseconds = 1...2
+        }
+        cluster.run(milliseconds: 5000)
+        let views = cluster.viewCount
+        cluster.network.slow[Link("n1", "n2")] = 20...20
+        cluster.send(SetRequest(key: [1], value: [1]), from: "client", to: "n1", timeoutMilliseconds: 3000) { _ in }
+        cluster.run(milliseconds: 10)
+        cluster.hang("n1")
+        // A process that goes on meets its timers before the answers that have arrived.
+        cluster.cut(Link("n2", "n1"), holds: true)
+        cluster.run(milliseconds: milliseconds)
+        cluster.resume("n1")
+        cluster.mendAll()
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.viewCount == views, "\(cluster.events.joined(separator: "\n"))")
+        #expect(members(cluster) == ["n1", "n2"])
+    }
+
+    @Test func primariesAreSpreadAsTheMapListsThem() throws {
+        let orders = [["n1", "n2", "n3"], ["n2", "n3", "n1"], ["n3", "n2", "n1"]]
+        let owners = (0..<18).map { orders[$0 % 3] }
+        let (cluster, map) = try makeCluster(owners, ["n1", "n2", "n3"])
+        func expectSpread(without away: String? = nil) {
+            for round in 0..<25 {
+                #expect(cluster.set("key\(round)", "value", on: "n2") == "done")
+                cluster.run(milliseconds: 200)
+            }
+            #expect(map.shards.map { members(cluster, of: $0).first } == owners.map { $0.first { $0 != away } })
+        }
+        expectSpread()
+        cluster.crash("n3")
+        cluster.run(milliseconds: 1500)
+        expectSpread(without: "n3")
+        cluster.start("n3")
+        #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
+        expectSpread()
+    }
+
+    /// R8: connections fail in one direction only, and all nodes reach the registry.
+    @Test(arguments: ["n1", "n2"], [true, false])
+    func aNodeWithHalfANetworkGoes(sick: String, cannotDialOut: Bool) throws {
+        let nodes = ["n1", "n2", "n3"]
+        let (cluster, map) = try makeCluster([nodes])
+        cluster.run(milliseconds: 4000)
+        let (healthy, views) = (nodes.filter { $0 != sick }, cluster.viewCount)
+        cluster.network.refused = Set(healthy.map { cannotDialOut ? Link(sick, $0) : Link($0, sick) })
+        cluster.run(milliseconds: 2500)
+        #expect(cluster.set("key", "value", on: "n3") == "done")
+        cluster.run(milliseconds: 8000)
+        #expect(members(cluster) == healthy && cluster.viewCount == views + 1)
+        cluster.mendAll()
+        #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
+    }
+
+    /// R8: the healthy nodes cannot change the view for a long time.
+    @Test(arguments: [["n1", "n2"], ["n1", "n2", "n3"]])
+    func aNodeThatCannotDialOutDropsNobody(nodes: [String]) throws {
+        let (cluster, _) = try makeCluster([nodes], nodes)
+        cluster.run(milliseconds: 4000)
+        cluster.network.refused = [Link("n1", "n2"), Link("n1", "n3")]
+        cluster.registry.cutOff = ["n2", "n3"]
+        cluster.run(milliseconds: 8000)
+        #expect(members(cluster).sorted() == nodes)
+        cluster.registry.cutOff = []
+        #expect(cluster.run(atMost: 2000) { members(cluster).sorted() == Array(nodes.dropFirst()) })
+    }
+
+    /// R10
+    @Test func aLossIsToldByProcessesThatStartedLater() throws {
+        let nodes = ["n1", "n2"]
+        let (cluster, map) = try makeCluster([nodes], nodes)
+        for names in [nodes, ["n1"], ["n2"]] {
+            for name in names { cluster.crash(name) }
+            for name in names { cluster.start(name) }
+            #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) })
+        }
+        for process in cluster.processes.values {
+            let problems = process.node.status(now: 0).problems
+            #expect(problems.count == 1 && problems[0].hasPrefix("shard 1: began empty, since n1 and n2 lost"))
+        }
+    }
+}
