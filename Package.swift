@@ -284,7 +284,7 @@ let package = Package(
         .testTarget(
             name: "SimulationTests",
             dependencies: [
-                "KVCore", "KVHistory", "KVWire", "KVSharding", "KVService", "Simulation",
+                "KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVService", "Simulation",
             ],
             swiftSettings: settings
         ),

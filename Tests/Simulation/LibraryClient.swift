@@ -1,4 +1,4 @@
-internal import KVClient
+package import KVClient
 internal import KVCore
 internal import KVHistory
 package import KVSharding
@@ -23,6 +23,10 @@ package final class LibraryClient: StoreClient {
             replicatesSets: replicatesSets
         )
     }
+
+    #if ABLATIONS
+        package func leaveOut(_ rule: ClientAblation) { client.leaveOut([rule]) }
+    #endif
 
     private final class Random: @unchecked Sendable {
         var numbers: SeededRandom

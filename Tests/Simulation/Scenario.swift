@@ -58,7 +58,7 @@ package struct Scenario: Sendable {
         /// When it begins, from the begin of the faults.
         package var startMilliseconds: UInt64
         package var milliseconds: UInt64
-        /// Copies get no page from a moment before it until its end.
+        /// Copies get no page from a moment before it until its end. Half of them then get their old pages.
         package var stallsCopies: Bool
     }
 

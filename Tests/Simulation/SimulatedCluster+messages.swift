@@ -17,9 +17,10 @@ extension SimulatedCluster {
         timeoutMilliseconds: UInt64,
         _ done: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
-        var request = request
-        if var page = request as? GetShardContentsRequest, page.copy != nil, let bytes = maxCopyPageBytes {
-            page.maxPageBytes = bytes
+        var (request, timeoutMilliseconds) = (request, timeoutMilliseconds)
+        if var page = request as? GetShardContentsRequest, page.copy != nil {
+            page.maxPageBytes = maxCopyPageBytes ?? page.maxPageBytes
+            timeoutMilliseconds = copyTimeoutMilliseconds ?? timeoutMilliseconds
             request = page as! Request
         }
         let there = Network.Packet(link: Link(sender, name), request: request, isAnswer: false)

@@ -45,7 +45,9 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// What copies of shards have brought to all nodes.
     package internal(set) var copiedRecords = 0
     /// The most that a page of a copy holds; nil = what the node asks for.
-    package var maxCopyPageBytes: UInt32?
+    package var maxCopyPageBytes: Int?
+    /// How long a node waits for a page of a copy; nil = as long as it says.
+    package var copyTimeoutMilliseconds: UInt64?
     /// The greatest floor that each shard has told a caller.
     var toldFloors: [Int: UInt64] = [:]
     /// The latest time that a node's clock has shown before it was set, or before the node ended.
@@ -175,6 +177,11 @@ package final class SimulatedCluster: @unchecked Sendable {
         _ = registry.table.replace([change])
         log("map \(registry.table.revision): \(map.shards.map { map.members(of: $0).joined(separator: ",") })")
         tellNodes()
+    }
+
+    /// A shard's view in force.
+    package func view(of shard: Int) -> ShardView? {
+        registry.table.entries(since: 0).first { $0.key == "shard/\(shard)" }.flatMap { ShardView(json: $0.value) }
     }
 
     func replace(_ changes: [RegistryChange]) -> [RegistryOutcome] {

@@ -88,8 +88,12 @@ package struct SimulatedHistory: Sendable {
         _ faults: Faults
     ) {
         cluster.run(milliseconds: standstill.startMilliseconds - 500)
-        if standstill.stallsCopies { cluster.network.holds = { $0.isAnswer && $0.method == .getShardContents } }
+        if standstill.stallsCopies {
+            cluster.network.holds = { $0.isAnswer && $0.method == .getShardContents }
+            if standstill.milliseconds % 2 == 0 { cluster.copyTimeoutMilliseconds = standstill.milliseconds + 600 }
+        }
         cluster.run(milliseconds: 500)
+        cluster.copyTimeoutMilliseconds = nil
         faults.standStill(standstill.milliseconds)
         load.rest(standstill.milliseconds)
         cluster.run(milliseconds: standstill.milliseconds)

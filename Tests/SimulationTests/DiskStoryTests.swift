@@ -251,21 +251,17 @@ import Testing
         #expect(cluster.run(atMost: 10_000) { cluster.get("key", on: "n2") == "value" }, story(cluster))
     }
 
-    /// R4: its writer may take the newer record for one that hid its own, and report success.
-    @Test(arguments: [["n1"], ["n1", "n2"]]) func aRecordThatHidesADurableWriteIsDurable(owners: [String]) throws {
-        let (cluster, _) = try makeCluster([["n1"]], owners) { ($0.hasDisks, $0.isDurableByDefault) = (true, false) }
-        let map = try makeMap([owners])
-        cluster.publish(map)
-        cluster.run(milliseconds: 2000)
+    /// S5: the repetition of a call may ask more of the disks than its first attempt did.
+    @Test(arguments: [["n1"], ["n1", "n2"]]) func aRepeatedDurableCallWaitsForTheDisks(owners: [String]) throws {
+        let story = try Story(owners) { ($0.hasDisks, $0.isDurableByDefault) = (true, false) }
+        let cluster = story.cluster
         cluster.flushesUnasked = false
-        #expect(cluster.set("key", "newer", on: "n1") == "done")
-        var request = SetRequest(key: Array("key".utf8), value: [1], version: Version(time: 1, writer: 2))
+        var request = story.request("key", "value")
+        #expect(cluster.write(request, on: "n1") == "done")
         request.durability = .durable
-        #expect(cluster.write(request, on: "n1") == "superseded")
-        for name in owners { cluster.crash(name) }
+        #expect(cluster.write(request, on: "n1") == "done")
         cluster.flushesUnasked = true
-        for name in owners { cluster.start(name) }
-        #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
-        #expect(cluster.get("key", on: "n1") == "newer")
+        story.restart(owners)
+        #expect(cluster.get("key", on: "n1") == "value")
     }
 }

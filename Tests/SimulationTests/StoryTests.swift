@@ -43,25 +43,6 @@ import Testing
         #expect(cluster.set("key", "value", on: "n2") == "done")
     }
 
-    /// R4: its writer may take the newer record for one that hid its own, which then has to be there for every reader.
-    @Test func aWriteIsRefusedForANewerOneOnlyWhenAllReplicasHaveThat() throws {
-        let (cluster, _) = try makeCluster([["n1", "n2"]])
-        cluster.cut(Link("n1", "n2"), holds: true)
-        let (old, new) = (Version(time: 1 << 40, writer: 1), Version(time: 2 << 40, writer: 2))
-        var refusals: [Version] = []
-        for version in [new, old] {
-            let request = SetRequest(key: [1], value: [1], version: version)
-            cluster.send(request, from: "client", to: "n1", timeoutMilliseconds: 3000) { result in
-                if case .success(let response) = result, response.isSuperseded { refusals.append(response.current) }
-            }
-            cluster.run(milliseconds: 50)
-        }
-        #expect(refusals.isEmpty, "n2 does not have the newer record")
-        cluster.mend(Link("n1", "n2"))
-        cluster.run(milliseconds: 50)
-        #expect(refusals == [new], "\(cluster.events.joined(separator: "\n"))")
-    }
-
     /// R8: the change was written, though n1 never heard of it, and its next attempts fail for certain.
     @Test(arguments: [false, true]) func aReplicaThatMayHaveBeenDroppedGetsNoGrant(isRuleOff: Bool) throws {
         let (cluster, map) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
@@ -156,39 +137,30 @@ import Testing
         }
     }
 
-    /// R4: a client's first attempt waits at a node that hangs, while its retry succeeds at another one.
+    /// S5: a client's first attempt waits at a node that hangs, while its retry succeeds at another one.
     @Test func aLateAttemptDoesNotTakeEffectAgain() throws {
-        let (cluster, _) = try makeCluster([["n1"]])
-        var request = SetRequest(key: Array("key".utf8), value: Array("once".utf8))
-        request.version = Version(time: 1 << 40, writer: 1)
-        cluster.publish(try makeMap([["n1", "n2"]]))
-        cluster.run(milliseconds: 2000)
-        cluster.hang("n2")
-        cluster.send(request, from: "client", to: "n2", timeoutMilliseconds: 3000) { _ in }
-        #expect(cluster.write(request, on: "n1") == "done" && cluster.delete("key", on: "n1") == "done")
-        cluster.resume("n2")
-        cluster.run(milliseconds: 1000)
-        #expect(cluster.get("key", on: "n1") == "nothing")
+        let story = try Story(["n1", "n2"])
+        let request = story.request("key", "once")
+        story.cluster.hang("n2")
+        let first = story.ask(request, "n2")
+        #expect(story.cluster.write(request, on: "n1") == "done" && story.cluster.delete("key", on: "n1") == "done")
+        story.cluster.resume("n2")
+        story.cluster.run(milliseconds: 1000)
+        #expect(first.result != nil && story.cluster.get("key", on: "n1") == "nothing")
     }
 
-    /// R4: the same, where the old primary has to ask the new one whether the condition holds.
+    /// S5: the same, where the late attempt meets a primary that has been replaced.
     @Test func aLateConditionalAttemptDoesNotTakeEffectAgain() throws {
-        let (cluster, _) = try makeCluster([["n1"]])
-        cluster.publish(try makeMap([["n1", "n2"]]))
-        cluster.run(milliseconds: 2000)
-        #expect(cluster.set("key", "held", on: "n1") == "done")
-        var request = SetRequest(key: Array("key".utf8), value: Array("once".utf8))
+        let story = try Story(["n1", "n2"])
+        let cluster = story.cluster
+        var request = story.request("key", "once")
         request.condition.isAbsent = true
-        request.version = Version(time: (cluster.wall("n1") + 10_000) << 16, writer: 1)
-        request.view = UInt64(cluster.viewCount + 1)
         cluster.hang("n1")
-        cluster.send(request, from: "client", to: "n1", timeoutMilliseconds: 3000) { _ in }
-        cluster.run(milliseconds: 1500)
-        request.view += 1
-        #expect(cluster.delete("key", on: "n2") == "done" && cluster.write(request, on: "n2") == "done")
-        #expect(cluster.delete("key", on: "n2") == "done")
+        story.ask(request, "n1")
+        story.waitForMembers(["n2"])
+        #expect(cluster.write(request, on: "n2") == "done" && cluster.delete("key", on: "n2") == "done")
         cluster.resume("n1")
-        cluster.run(milliseconds: 1000)
-        #expect(cluster.get("key", on: "n2") == "nothing")
+        cluster.run(milliseconds: 3000)
+        for name in ["n1", "n2"] { #expect(cluster.get("key", on: name) == "nothing") }
     }
 }

@@ -46,7 +46,7 @@ extension SimulatedCluster {
         var outcome: String?
         send(request, from: "client", to: node, timeoutMilliseconds: 3000) { result in
             switch result {
-            case .success(let response): outcome = response.current.isNone ? "done" : "superseded"
+            case .success(let response): outcome = response.isConditionFailed ? "condition failed" : "done"
             case .failure(let error): outcome = "\(error)"
             }
         }

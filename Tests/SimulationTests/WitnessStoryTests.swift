@@ -1,0 +1,106 @@
+import KVClient
+import KVCore
+import KVService
+import KVWire
+import Simulation
+import Testing
+
+/// The rules S10 to S12, and the client's rules. Each schedule ends well with its rule, and badly without it.
+@Suite struct WitnessStoryTests {
+    private let both = ["n1", "n2"]
+
+    /// Only the witness has what the primary takes.
+    private func story(without rule: Ablation?) throws -> Story {
+        let story = try Story(both, without: rule, isLocal: true)
+        story.hold(.store, .passOn)
+        return story
+    }
+
+    private func failOver(_ story: Story) {
+        story.cluster.crash("n1")
+        story.waitForMembers(["n2"])
+    }
+
+    @Test(arguments: [nil, Ablation.witnessRead]) func aWitnessDoesNotAnswerWithTheOldValue(without rule: Ablation?)
+        throws
+    {
+        let story = try story(without: rule)
+        #expect(story.replicate(story.request("a", "1"), to: both))
+        #expect((story.peek("a", on: "n2") == "nothing") == (rule != nil), story.log)
+    }
+
+    @Test(arguments: [nil, Ablation.replay]) func aNewPrimaryExecutesWhatItWitnessed(without rule: Ablation?) throws {
+        let story = try story(without: rule)
+        #expect(story.replicate(story.request("a", "1"), to: both))
+        failOver(story)
+        #expect((story.cluster.get("a", on: "n2") == "1") == (rule == nil), story.log)
+    }
+
+    /// A client's second Set says that its first one is closed.
+    @Test(arguments: [nil, Ablation.replayOrder]) func aClientsSetsAreReplayedInOrder(without rule: Ablation?) throws {
+        let story = try story(without: rule)
+        #expect(story.replicate(story.request("a", "1", number: 1), to: both))
+        #expect(story.replicate(story.request("b", "2", number: 2), to: both))
+        failOver(story)
+        #expect((story.cluster.get("a", on: "n2") == "1") == (rule == nil), story.log)
+    }
+
+    /// Two Sets of a key follow each other. A replay by their numbers would take the later one first.
+    @Test(arguments: [nil, Ablation.witnessConflict]) func aWitnessKeepsOneSetOfAKey(without rule: Ablation?) throws {
+        let story = try story(without: rule)
+        #expect(story.replicate(story.request("a", "1", client: 1, number: 5), to: both))
+        let isDone = story.replicate(story.request("a", "2", client: 2, number: 1), to: both)
+        failOver(story)
+        #expect(story.cluster.get("a", on: "n2") == "1" && isDone == (rule != nil), story.log)
+    }
+
+    /// A dropped primary takes a Set. Its old replica has a primary that the client does not know.
+    @Test(arguments: [nil, Ablation.witnessView]) func aWitnessTakesNoSetOfAnOldView(without rule: Ablation?) throws {
+        let story = try Story(both, others: ["n3"], without: rule)
+        let old = story.view
+        story.isolate("n1")
+        story.waitForMembers(["n2"])
+        story.cluster.publish(try makeMap([["n3", "n2"]]))
+        story.waitForMembers(["n3", "n2"])
+        story.cluster.run(milliseconds: 500)
+        story.hold(.passOn)
+        let isDone = story.replicate(story.request("a", "1"), to: both, view: old)
+        #expect(story.cluster.get("a", on: "n3") == "nothing" && isDone == (rule != nil), story.log)
+    }
+
+    #if ABLATIONS
+        @Test(arguments: [false, true]) func aSetIsDoneOnlyWhenAllHaveTakenIt(isRuleOff: Bool) throws {
+            let story = try Story(both)
+            let client = LibraryClient("c1", cluster: story.cluster, map: story.map, replicatesSets: true)
+            if isRuleOff { client.leaveOut(.allWitness) }
+            var ends: [WriteEnd] = []
+            func set(_ value: String) {
+                let request = SetRequest(key: Array("a".utf8), value: Array(value.utf8))
+                client.write(request, isDelete: false, timeoutMilliseconds: 3000) { ends.append($0) }
+                story.cluster.run(milliseconds: 100)
+            }
+            set("old")
+            story.hold(.store, .replicateSet, to: "n2")
+            set("new")
+            #expect(story.peek("a", on: "n2") == "old" && ends.count == (isRuleOff ? 2 : 1), story.log)
+        }
+
+        /// A Set takes effect, but its answer is lost with the shard's call table.
+        @Test(arguments: [false, true]) func aCallInDoubtIsNotBegunAnew(isRuleOff: Bool) throws {
+            let story = try Story(["n1"]) { $0.hasDisks = true }
+            let cluster = story.cluster
+            let client = LibraryClient("c1", cluster: cluster, map: story.map, replicatesSets: false)
+            if isRuleOff { client.leaveOut(.onlyCopy) }
+            cluster.cut(Link("n1", "c1"), holds: false)
+            var end: WriteEnd?
+            let request = SetRequest(key: Array("a".utf8), value: Array("1".utf8))
+            client.write(request, isDelete: false, timeoutMilliseconds: 20_000) { end = $0 }
+            cluster.run(milliseconds: 50)
+            #expect(cluster.get("a", on: "n1") == "1" && cluster.set("a", "2", on: "n1") == "done")
+            story.restart(["n1"])
+            cluster.mendAll()
+            #expect(cluster.run(atMost: 21_000) { end != nil })
+            #expect(cluster.get("a", on: "n1") == (isRuleOff ? "1" : "2") && (end == .unknown) == !isRuleOff)
+        }
+    #endif
+}
