@@ -37,6 +37,7 @@ let package = Package(
             providers: [.apt(["libprotobuf-c-dev"])]
         ),
         .target(name: "CKeyValueProto", dependencies: ["CProtobufC"]),
+        .target(name: "CGRPCProto", dependencies: ["CProtobufC"]),
         .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CNghttp2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
         .target(name: "CLinux"),
@@ -105,11 +106,9 @@ let package = Package(
         .target(
             name: "KVGRPC",
             dependencies: [
-                "CLinux", "CNghttp2", "KVCore", "KVWire", "KVSecurity", "KVSharding", "KVClient", "KVServer",
-                "ShardKV",
-                .product(name: "Logging", package: "swift-log"),
+                "CGRPCProto", "CNghttp2", "CProtobufC", "KVCore", "KVWire", "KVServer",
             ],
-            resources: [.embedInCode("Resources/kv.protoset")],
+            resources: [.embedInCode("Resources/services.protoset")],
             swiftSettings: settings
         ),
         .target(name: "ShardKVTesting", dependencies: ["ShardKV"], swiftSettings: settings),

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Remakes the C sources of proto/kv.proto with protoc-c, and its description for gRPC clients that have no stubs.
+# Remakes the C sources of the files in proto/ with protoc-c, and the description for gRPC clients that have no stubs.
 #
-#   scripts/generate-proto.sh           writes Sources/CKeyValueProto/ and Sources/KVGRPC/Resources/
+#   scripts/generate-proto.sh           writes Sources/CKeyValueProto/, Sources/CGRPCProto/ and Sources/KVGRPC/Resources/
 #   scripts/generate-proto.sh --check   changes nothing; fails if what is committed differs
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
@@ -15,21 +15,19 @@ command -v protoc-c >/dev/null || {
     exit 1
 }
 command -v protoc >/dev/null || fail "protoc is missing; install it with: apt-get install protobuf-compiler"
-target=Sources/CKeyValueProto
-description=Sources/KVGRPC/Resources/kv.protoset
 output=$(mktemp -d)
 trap 'rm -rf "$output"' EXIT
 protoc-c --proto_path=proto --c_out="$output" kv.proto
-protoc --proto_path=proto --descriptor_set_out="$output/kv.protoset" kv.proto
+protoc-c --proto_path=proto/grpc --c_out="$output" standard.proto
+protoc-c --proto_path=proto/grpc/health/v1 --c_out="$output" health.proto
+protoc --proto_path=proto --descriptor_set_out="$output/services.protoset" kv.proto grpc/health/v1/health.proto
 
-if [ "${1:-}" = "--check" ]; then
-    if diff -u "$target/include/kv.pb-c.h" "$output/kv.pb-c.h" && diff -u "$target/kv.pb-c.c" "$output/kv.pb-c.c" &&
-        cmp "$description" "$output/kv.protoset"; then
-        exit 0
+for file in Sources/CKeyValueProto/{include/kv.pb-c.h,kv.pb-c.c} Sources/KVGRPC/Resources/services.protoset \
+    Sources/CGRPCProto/{include/{health,standard}.pb-c.h,{health,standard}.pb-c.c}; do
+    made=$output/$(basename "$file")
+    if [ "${1:-}" = --check ]; then
+        diff -u "$file" "$made" || fail "$file is not what proto/ generates; run scripts/generate-proto.sh"
+    else
+        cmp -s "$made" "$file" || mv "$made" "$file"
     fi
-    echo "error: $target or $description is not what proto/kv.proto generates; run scripts/generate-proto.sh" >&2
-    exit 1
-fi
-mv "$output/kv.pb-c.h" "$target/include/kv.pb-c.h"
-mv "$output/kv.pb-c.c" "$target/kv.pb-c.c"
-mv "$output/kv.protoset" "$description"
+done

@@ -34,14 +34,8 @@ final class Call {
     var hasHeaders = false
     /// The session has sent all there was, and has to be told when there is more.
     var isWaitingForOutput = false
-    /// It has left this node: what comes back is final.
-    var isRouted = false
-    /// What the handler holds for its late answer, and for those of its batch.
-    var lateBytes = 0
     /// It is told each change of the server's health.
     var isWatching = false
-    /// Tells who works for the call that nobody waits any more.
-    var cancel: (@Sendable () -> Void)?
     /// Bytes came or went since the last look for stalled calls.
     var hasMoved = true
     /// It owed bytes, or was owed some, at that look.

@@ -78,17 +78,15 @@ extension HTTP2Connection {
         (call.token, call.judgedAt) = (token, now)
     }
 
-    /// Judges calls again that are executed long after their headers came: their token may be revoked by now.
-    func judgeLateCalls(now: UInt64) {
-        guard callGuard != nil else { return }
-        for call in ready where now > call.judgedAt && now - call.judgedAt > Self.verdictMilliseconds {
-            call.judgedAt = now
-            if let endpoint = call.endpoint, let refusal = refusal(of: endpoint, call.token) { fail(call, refusal) }
-        }
+    /// Judges a call again that is executed long after its headers came: its token may be revoked by now.
+    func judgeAgain(_ call: Call, now: UInt64) {
+        guard callGuard != nil, now > call.judgedAt, now - call.judgedAt > Self.verdictMilliseconds else { return }
+        call.judgedAt = now
+        if let endpoint = call.endpoint, let refusal = refusal(of: endpoint, call.token) { fail(call, refusal) }
     }
 
     /// A client whose token was revoked is anonymous again.
-    func judgeTrust() {
+    func reviewAccess() {
         if let (method, token) = allowedCall, refusal(of: .store(method), token) != nil { allowedCall = nil }
     }
 
@@ -118,6 +116,7 @@ extension HTTP2Connection {
         guard let call = calls[stream], call.ending == nil, let endpoint = call.endpoint else { return }
         let held = call.heldBytes
         call.receive(bytes)
+        movedBytes += bytes.count
         heldBytes += call.heldBytes - held
         let limit = endpoint.maxRequestBytes(limits.maxPayloadBytes)
         let announced = call.nextMessageBytes ?? 0

@@ -11,7 +11,6 @@ extension HTTP2Connection {
         if isLast {
             call.ending = .ok
             call.input.clear()
-            call.cancel = nil
         }
         call.respond(message)
         heldBytes += call.heldBytes - held
@@ -31,7 +30,6 @@ extension HTTP2Connection {
         call.ending = .failed(error)
         heldBytes -= call.input.capacity
         call.input.clear()
-        call.cancel = nil
         guard !call.hasHeaders else { return send(call) }
         // No message comes: the trailers are all.
         call.hasHeaders = true
@@ -72,6 +70,7 @@ extension HTTP2Connection {
             room.copyMemory(from: UnsafeRawBufferPointer(rebasing: call.output.bytes[..<count]))
             call.output.consume(count)
             call.hasMoved = true
+            movedBytes += count
             outputBytes -= count
             heldBytes += call.heldBytes - held
         }

@@ -1,4 +1,5 @@
 internal import CNghttp2
+internal import KVCore
 internal import KVServer
 internal import KVWire
 
@@ -6,19 +7,32 @@ internal import KVWire
 ///
 /// nghttp2 sees to frames, header compression, windows and floods of control frames. What a client may hold here is
 /// bounded: calls at a time, the size of headers and of messages; `heldBytes` tells its owner the rest.
-final class HTTP2Connection {
+final class HTTP2Connection: PortSession {
     struct Limits {
         var maxCalls = 1024
         /// Of a request's header fields, as HTTP/2 counts them.
         var maxHeaderBytes = 16 << 10
         /// Of a message.
         var maxPayloadBytes: Int
+        /// While calls have so much to send, no other one is executed.
+        var outputBytes: Int
+        /// The time between two looks for slow calls.
+        var stallMilliseconds: UInt64
+        /// A connection is slow if fewer bytes of its messages move in that time.
+        var leastMovedBytes: Int
+
+        init(_ configuration: ServerConfiguration) {
+            maxPayloadBytes = configuration.limits.maxPayloadBytes
+            outputBytes = configuration.outputLimitBytes
+            stallMilliseconds = max(1, configuration.frameTimeoutMilliseconds / 2)
+            leastMovedBytes = configuration.leastBytesPerSecond * Int(stallMilliseconds) / 1000
+        }
     }
 
     /// What a client may send before it waits for our word: for one call, and for all.
     static let windowBytes: Int32 = 1 << 20
 
-    /// Among all connections of its loop.
+    /// Among all connections of the server.
     let number: UInt64
     let limits: Limits
     var session: OpaquePointer?
@@ -28,7 +42,7 @@ final class HTTP2Connection {
     var ready: [Call] = []
     /// The memory of all calls.
     var heldBytes = 0
-    /// Messages that have yet to leave, and late answers.
+    /// Messages that have yet to leave.
     var outputBytes = 0
     /// The call whose headers are arriving.
     var opening: Call?
@@ -41,13 +55,19 @@ final class HTTP2Connection {
     var certificateNames: [String] = []
     /// What that call shows.
     var token: [UInt8]?
-    /// Set before bytes are received; milliseconds of the steady clock.
-    var now: UInt64 = 0
+    /// When the last bytes arrived, in milliseconds of the steady clock; 0 = none have.
+    private(set) var now: UInt64 = 0
+    /// Of messages, since the last look for slow calls.
+    var movedBytes = 0
+    var isServing = true
+    private(set) var isDraining = false
+    /// The client has broken the protocol.
+    private var isBroken = false
     /// The client has shown that it speaks HTTP/2.
     var isEstablished = false
     /// The last call of the store that was allowed here, as long as it would be allowed again.
     var allowedCall: (method: Method, token: [UInt8]?)?
-    var isTrusted: Bool { allowedCall != nil }
+    var isAnonymous: Bool { !isEstablished || needsTLS || callGuard != nil && allowedCall == nil }
 
     init(number: UInt64, limits: Limits, callGuard: (any CallGuard)? = nil) {
         self.number = number
@@ -58,42 +78,50 @@ final class HTTP2Connection {
 
     deinit { nghttp2_session_del(session) }
 
-    /// Everything is said: both sides have ended, or the client broke the protocol.
-    var isOver: Bool { nghttp2_session_want_read(session) == 0 && nghttp2_session_want_write(session) == 0 }
+    var isOver: Bool { isBroken || nghttp2_session_want_read(session) == 0 && nghttp2_session_want_write(session) == 0 }
 
-    /// Takes in what arrived.
-    /// - Returns: false = it was no HTTP/2; what `write` has still to say may help the client.
-    func receive(_ bytes: UnsafeRawBufferPointer) -> Bool {
-        // Headers that are only a little too large end their call, and not the connection.
-        guard headerBlocks.follow(bytes, limit: limits.maxHeaderBytes * 3 / 2) else { return false }
+    func identified(names: [String]) { certificateNames = names }
+
+    func noteMissingTLS() { needsTLS = true }
+
+    func receive(_ bytes: UnsafeRawBufferPointer, now: UInt64) {
+        self.now = now
         let start = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
-        return nghttp2_session_mem_recv(session, start, bytes.count) == bytes.count
+        // Headers that are only a little too large end their call, and not the connection.
+        if headerBlocks.follow(bytes, limit: limits.maxHeaderBytes * 3 / 2),
+            nghttp2_session_mem_recv(session, start, bytes.count) == bytes.count
+        {
+            return
+        }
+        isBroken = true
+        ready = []
     }
 
-    /// Adds frames to `output` until it holds `limit` bytes or more.
-    /// - Returns: whether there may be more.
     func write(to output: OutputBuffer, limit: Int) -> Bool {
+        if now == 0 { return false }
         while output.count < limit {
             var frame: UnsafePointer<UInt8>?
             let count = nghttp2_session_mem_send(session, &frame)
-            guard count > 0 else { return false }
+            guard count > 0 else { return !ready.isEmpty && outputBytes < limits.outputBytes }
             output.append(UnsafeRawBufferPointer(start: frame, count: count))
         }
         return true
     }
 
-    /// Takes no more calls, and tells the client to make them elsewhere. Those under way go on.
-    func goAway() {
+    func beginDraining() {
+        isDraining = true
+        setServing(false)
+        for call in calls.values where call.endpoint == .healthWatch && call.hasHeaders { end(call) }
         let last = nghttp2_session_get_last_proc_stream_id(session)
         nghttp2_submit_goaway(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), last, NGHTTP2_NO_ERROR.rawValue, nil, 0)
     }
 
-    /// Ends everything, because the client costs too much.
-    func refuse() { nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM.rawValue) }
+    func abort() { nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM.rawValue) }
 
-    /// Ends calls that owe or are owed bytes, none of which has moved since the last time.
-    /// - Parameter isSlow: few bytes have moved on the connection. Then calls end that owed bytes last time too.
-    func endStalledCalls(isSlow: Bool) {
+    /// A call that owes or is owed bytes ends if none has moved since the last look. On a slow connection it ends if it
+    /// was in that state at the last look too.
+    func endStalledCalls(now: UInt64) -> UInt64 {
+        let isSlow = exchange(&movedBytes, with: 0) < limits.leastMovedBytes
         for call in calls.values {
             let isMidway = !call.isRequestComplete || !call.output.isEmpty
             if isMidway, !call.hasMoved || isSlow && call.wasMidway && call.endpoint != .reflection {
@@ -101,6 +129,8 @@ final class HTTP2Connection {
             }
             (call.hasMoved, call.wasMidway) = (false, isMidway)
         }
+        // All connections look at the same times, and most of a period lies before the next look of each.
+        return ((now + limits.stallMilliseconds * 3 / 4) / limits.stallMilliseconds + 1) * limits.stallMilliseconds
     }
 
     func reset(_ call: Call, _ code: nghttp2_error_code) {
@@ -114,27 +144,13 @@ final class HTTP2Connection {
         heldBytes += call.heldBytes - held
     }
 
-    /// Books what the handler holds for a call, in place of what it held before.
-    func setLateBytes(_ bytes: Int, of call: Call) {
-        let change = bytes - exchange(&call.lateBytes, with: bytes)
-        heldBytes += change
-        outputBytes += change
-    }
-
-    /// The call is gone: nobody waits for what is done for it.
+    /// The call is gone.
     func closed(_ stream: Int32) {
         guard let call = calls.removeValue(forKey: stream) else { return }
-        setLateBytes(0, of: call)
         heldBytes -= call.heldBytes
         outputBytes -= call.output.count
         call.output.clear()
         call.input.clear()
         if call.isReady { ready.removeAll { $0 === call } }
-        if call.ending == nil { call.ending = .failed(RPCError(.cancelled, "the call was cancelled")) }
-        call.cancel?()
-        call.cancel = nil
     }
-
-    /// Ends all calls, before the connection goes.
-    func closeAll() { for stream in Array(calls.keys) { closed(stream) } }
 }

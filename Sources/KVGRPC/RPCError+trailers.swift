@@ -1,3 +1,4 @@
+internal import CGRPCProto
 internal import KVCore
 internal import KVWire
 
@@ -35,32 +36,32 @@ extension RPCError {
 
     /// `google.rpc.Status` with an `ErrorInfo` if there is a reason, and a `RetryInfo` if the server names a time.
     private var details: [UInt8] {
-        var status: [UInt8] = []
-        status.append(field: 1, UInt64(code.rawValue))
-        status.append(field: 2, shortMessage.utf8)
+        let builder = MessageBuilder()
+        var details: [(type: String, message: [UInt8])] = []
         if reason != .none {
-            var info: [UInt8] = []
-            info.append(field: 1, reason.detail.utf8)
-            info.append(field: 2, "shardkv".utf8)
-            status.append(field: 3, Self.any("google.rpc.ErrorInfo", info))
+            let info = builder.make(standard__error_info__init)
+            info.pointee.reason = builder.text(reason.detail)
+            info.pointee.domain = builder.text("shardkv")
+            details.append(("google.rpc.ErrorInfo", builder.pack(info)))
         }
         if retryAfterMilliseconds > 0 {
-            var delay: [UInt8] = []
-            delay.append(field: 1, UInt64(retryAfterMilliseconds / 1000))
-            delay.append(field: 2, UInt64(retryAfterMilliseconds % 1000) * 1_000_000)
-            var info: [UInt8] = []
-            info.append(field: 1, delay)
-            status.append(field: 3, Self.any("google.rpc.RetryInfo", info))
+            let delay = builder.make(standard__duration__init)
+            delay.pointee.seconds = Int64(retryAfterMilliseconds / 1000)
+            delay.pointee.nanos = Int32(retryAfterMilliseconds % 1000) * 1_000_000
+            let info = builder.make(standard__retry_info__init)
+            info.pointee.retry_delay = delay
+            details.append(("google.rpc.RetryInfo", builder.pack(info)))
         }
-        return status
-    }
-
-    /// `google.protobuf.Any`.
-    private static func any(_ type: String, _ message: [UInt8]) -> [UInt8] {
-        var any: [UInt8] = []
-        any.append(field: 1, "type.googleapis.com/\(type)".utf8)
-        any.append(field: 2, message)
-        return any
+        let status = builder.make(standard__status__init)
+        status.pointee.code = Int32(code.rawValue)
+        status.pointee.message = builder.text(shortMessage)
+        (status.pointee.n_details, status.pointee.details) = builder.list(details) { detail in
+            let any = builder.make(standard__any__init)
+            any.pointee.type_url = builder.text("type.googleapis.com/\(detail.type)")
+            any.pointee.value = builder.bytes(detail.message)
+            return any
+        }
+        return builder.pack(status)
     }
 
     /// Printable ASCII but for `%` stays as it is.

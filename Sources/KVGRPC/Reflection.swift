@@ -1,70 +1,85 @@
+internal import CGRPCProto
+internal import CProtobufC
 internal import KVWire
 
-/// `grpc.reflection.v1.ServerReflection` and its older version, whose messages are the same: tells the methods and
-/// messages of kv.proto to tools that have no stubs.
+/// `grpc.reflection.v1.ServerReflection` and its older version, whose messages are the same. It describes the services
+/// to tools that have no stubs.
 enum Reflection {
-    /// The numbers of the fields of a request and of its answer.
-    private enum Question {
-        static let fileByName: UInt64 = 3
-        static let fileOfSymbol: UInt64 = 4
-        static let services: UInt64 = 7
-    }
-    private enum Answer {
-        static let request: UInt64 = 2
-        static let files: UInt64 = 4
-        static let services: UInt64 = 6
-        static let error: UInt64 = 7
+    private struct File {
+        var name: String
+        /// The full names of its messages, enumerations, services and methods.
+        var symbols: Set<String>
+        /// Its `FileDescriptorProto`.
+        var descriptor: [UInt8]
     }
 
-    /// kv.proto as a `FileDescriptorProto`; `scripts/generate-proto.sh` makes the set that holds it, and nothing else.
-    private static let file = Array(ProtobufFields(PackageResources.kv_protoset).first { $0.number == 1 }?.bytes ?? [])
+    /// kv.proto and health.proto, from the set that `scripts/generate-proto.sh` makes.
+    private static let files: [File] = PackageResources.services_protoset.withUnsafeBytes { bytes in
+        unpack(bytes, by: standard__files__unpack) { set in
+            UnsafeBufferPointer(start: set.file, count: set.n_file).compactMap { file in
+                unpack(file.view, by: standard__file_descriptor__unpack) {
+                    File(name: String(cString: $0.name), symbols: symbols(of: $0), descriptor: Array(file.view))
+                }
+            }
+        } ?? []
+    }
 
-    private static let symbols: Set<String> = {
-        let package = ProtobufFields(file).first { $0.number == 2 }?.text ?? ""
+    private static func symbols(of file: Standard__FileDescriptor) -> Set<String> {
+        func elements<Element>(_ start: UnsafeMutablePointer<UnsafeMutablePointer<Element>?>?, _ count: Int)
+            -> [Element]
+        {
+            UnsafeBufferPointer(start: start, count: count).compactMap { $0?.pointee }
+        }
         var symbols: Set<String> = []
-        // Messages and what they contain, enumerations, services with their methods.
-        for field in ProtobufFields(file) where (4...6).contains(field.number) {
-            let parts: ClosedRange<UInt64>? = field.number == 4 ? 3...4 : field.number == 6 ? 2...2 : nil
-            add(field.bytes, in: package, parts: parts, to: &symbols)
+        func add(_ name: UnsafePointer<CChar>, with parts: [Standard__Named] = []) {
+            let name = String(cString: file.package) + "." + String(cString: name)
+            symbols.formUnion([name] + parts.map { name + "." + String(cString: $0.name) })
+        }
+        for type in elements(file.message_type, file.n_message_type) {
+            add(
+                type.name,
+                with: elements(type.nested_type, type.n_nested_type) + elements(type.enum_type, type.n_enum_type)
+            )
+        }
+        for type in elements(file.enum_type, file.n_enum_type) { add(type.name) }
+        for service in elements(file.service, file.n_service) {
+            add(service.name, with: elements(service.method, service.n_method))
         }
         return symbols
-    }()
-
-    private static func add(
-        _ descriptor: ArraySlice<UInt8>,
-        in scope: String,
-        parts: ClosedRange<UInt64>?,
-        to symbols: inout Set<String>
-    ) {
-        let name = scope + "." + (ProtobufFields(descriptor).first { $0.number == 1 }?.text ?? "")
-        symbols.insert(name)
-        guard let parts else { return }
-        for part in ProtobufFields(descriptor) where parts.contains(part.number) {
-            add(part.bytes, in: name, parts: nil, to: &symbols)
-        }
     }
 
     /// The `ServerReflectionResponse` to a `ServerReflectionRequest`.
-    static func answer(_ request: [UInt8]) -> [UInt8] {
-        var answer: [UInt8] = []
-        answer.append(field: Answer.request, request)
-        let question = Array(ProtobufFields(request)).last(where: { $0.number != 1 })
-        var content: [UInt8] = []
-        switch question?.number {
-        case Question.fileByName where question?.text == "kv.proto",
-            Question.fileOfSymbol where symbols.contains(question?.text ?? ""):
-            content.append(field: 1, file)
-            answer.append(field: Answer.files, content)
-        case Question.services:
-            var service: [UInt8] = []
-            service.append(field: 1, "kv.Kv".utf8)
-            content.append(field: 1, service)
-            answer.append(field: Answer.services, content)
-        default:
-            content.append(field: 1, UInt64(StatusCode.notFound.rawValue))
-            content.append(field: 2, "this server describes kv.proto, and knows no '\(question?.text ?? "")'".utf8)
-            answer.append(field: Answer.error, content)
+    static func answer(_ request: UnsafeRawBufferPointer) -> [UInt8] {
+        let question = unpack(request, by: standard__reflection_request__unpack) { question in
+            (
+                listsServices: question.list_services != nil,
+                name: (question.file_by_filename ?? question.file_containing_symbol).map { String(cString: $0) }
+            )
         }
-        return answer
+        let name = question?.name ?? ""
+        let builder = MessageBuilder()
+        let answer = builder.make(standard__reflection_response__init)
+        if question != nil { answer.pointee.original_request = ProtobufCBinaryData(viewing: request) }
+        if question?.listsServices == true {
+            let list = builder.make(standard__services__init)
+            (list.pointee.n_service, list.pointee.service) = builder.list(Endpoint.services) { name in
+                let service = builder.make(standard__named__init)
+                service.pointee.name = builder.text(name)
+                return service
+            }
+            answer.pointee.list_services_response = list
+        } else if let file = files.first(where: { $0.name == name || $0.symbols.contains(name) }) {
+            let list = builder.make(standard__files__init)
+            (list.pointee.n_file, list.pointee.file) = builder.numbers([builder.bytes(file.descriptor)])
+            answer.pointee.file_descriptor_response = list
+        } else {
+            let error = builder.make(standard__status__init)
+            error.pointee.code = Int32(StatusCode.notFound.rawValue)
+            error.pointee.message = builder.text(
+                "this server describes kv.proto and health.proto, and knows no '\(name)'"
+            )
+            answer.pointee.error_response = error
+        }
+        return builder.pack(answer)
     }
 }

@@ -6,7 +6,7 @@ internal import Synchronization
 
 /// Takes new connections and hands them out to the loops in turn. Owned by the first loop.
 struct Acceptor {
-    private let listeners: [Listener]
+    let listeners: [Listener]
     private let loops: [LoopMailbox]
     private var nextLoop = 0
     private var lastNumber: UInt64 = 0
@@ -26,13 +26,9 @@ struct Acceptor {
         self.loops = loops
     }
 
-    var secureListener: Listener? { listeners.first(where: \.isSecure) }
-    private var plainListener: Listener? { listeners.first { !$0.isSecure } }
-
     func open(on epoll: Epoll) {
-        for listener in listeners {
-            let token = listener.isSecure ? LoopMailbox.secureListenerToken : LoopMailbox.listenerToken
-            epoll.add(listener.socket, events: Epoll.readable, token: token)
+        for (index, listener) in listeners.enumerated() {
+            epoll.add(listener.socket, events: Epoll.readable, token: LoopMailbox.firstListenerToken + UInt64(index))
         }
     }
 
@@ -46,8 +42,8 @@ struct Acceptor {
         case exhausted(errno: Int32)
     }
 
-    func accept(isSecure: Bool) -> Outcome {
-        guard let listener = isSecure ? secureListener : plainListener else { return .nobodyWaits }
+    func accept(at index: Int) -> Outcome {
+        let listener = listeners[index]
         let flags = Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
         while true {
             let socket = linux_accept4(listener.socket, flags)

@@ -32,6 +32,16 @@ struct Connection: ~Copyable {
     let socket: Int32
     /// Nil = its bytes are on the socket as they are.
     var tls: TLSLayer?
+    /// Of a port with another protocol, until its loop has made the session.
+    var port: (any Port)?
+    /// Nil = it speaks ShardKV's own protocol, or it is not open any more.
+    var session: (any PortSession)?
+    /// The session has more to write, or more requests.
+    var hasSessionWork = false
+    /// When the session looks for slow calls, on the monotonic clock.
+    var nextStallCheck: UInt64 = 0
+    /// What is booked for the libraries of a session that stays anonymous.
+    var anonymousBytes = 0
     /// It is in its handshake, or has not shown the token that the server wants.
     var isAnonymous = true
     /// By the monotonic clock.
@@ -95,7 +105,8 @@ struct Connection: ~Copyable {
     var heldBytes: Int {
         let inputBytes = input.capacity > ServerConfiguration.freeInputBytes ? input.capacity : 0
         let owed = owedBytes > ServerConfiguration.freeOwedBytes ? owedBytes : 0
-        return inputBytes + owed + output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
+        let sessionBytes = session.map { $0.heldBytes + (isAnonymous ? anonymousBytes : 0) } ?? 0
+        return inputBytes + sessionBytes + owed + output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
     }
 
     /// Nothing more is read of it until answers have come. One large request alone does not keep the next ones waiting.
@@ -104,7 +115,7 @@ struct Connection: ~Copyable {
     }
 
     /// Whole frames wait until the output has drained.
-    var hasWaitingFrames: Bool { bytesNeeded == 0 && !input.isEmpty }
+    var hasWaitingFrames: Bool { bytesNeeded == 0 && !input.isEmpty || hasSessionWork }
 
     static func make(
         socket: Int32,

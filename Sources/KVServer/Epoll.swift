@@ -1,38 +1,38 @@
-package import CLinux
+internal import CLinux
 internal import Glibc
 
 /// A set of sockets that is waited for. The token of a registration comes back with its events.
-package struct Epoll: Sendable {
+struct Epoll: Sendable {
     let descriptor: Int32
 
     /// Nothing but that the peer is gone.
-    package static let none: UInt32 = 0
-    package static let readable = EPOLLIN.rawValue
-    package static let writable = EPOLLOUT.rawValue
+    static let none: UInt32 = 0
+    static let readable = EPOLLIN.rawValue
+    static let writable = EPOLLOUT.rawValue
     /// The peer is gone in both directions; reported whether asked for or not.
-    package static let broken = EPOLLERR.rawValue | EPOLLHUP.rawValue
+    static let broken = EPOLLERR.rawValue | EPOLLHUP.rawValue
 
-    package init() throws(ServerError) {
+    init() throws(ServerError) {
         descriptor = epoll_create1(Int32(EPOLL_CLOEXEC))
         if descriptor < 0 { throw ServerError(.system, "epoll: \(String(cString: strerror(errno)))") }
     }
 
-    package func close() { _ = Glibc.close(descriptor) }
+    func close() { _ = Glibc.close(descriptor) }
 
     @discardableResult
-    package func add(_ socket: Int32, events: UInt32, token: UInt64) -> Bool {
+    func add(_ socket: Int32, events: UInt32, token: UInt64) -> Bool {
         control(EPOLL_CTL_ADD, socket, events, token)
     }
 
     @discardableResult
-    package func modify(_ socket: Int32, events: UInt32, token: UInt64) -> Bool {
+    func modify(_ socket: Int32, events: UInt32, token: UInt64) -> Bool {
         control(EPOLL_CTL_MOD, socket, events, token)
     }
 
-    package func remove(_ socket: Int32) { _ = control(EPOLL_CTL_DEL, socket, 0, 0) }
+    func remove(_ socket: Int32) { _ = control(EPOLL_CTL_DEL, socket, 0, 0) }
 
     /// Waits for events, and returns how many there are; 0 also when a signal came in between.
-    package func wait(_ events: UnsafeMutableBufferPointer<epoll_event>, timeoutMilliseconds: Int) -> Int {
+    func wait(_ events: UnsafeMutableBufferPointer<epoll_event>, timeoutMilliseconds: Int) -> Int {
         max(
             0,
             Int(

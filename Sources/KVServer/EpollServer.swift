@@ -109,9 +109,20 @@ package final class EpollServer: Sendable {
     /// Stops accepting, and tells every client with GOAWAY to go elsewhere. Requests are answered until `shutDown`.
     package func beginDraining() {
         gauges.isDraining.store(true, ordering: .releasing)
-        state.withLock { state in
-            if case .running(_, let loops) = state { for loop in loops { loop.ring() } }
-        }
+        for loop in loops { loop.ring() }
+    }
+
+    /// Sets what the ports say to health checks. Requests are answered either way.
+    package func setServing(_ isServing: Bool) {
+        guard gauges.isServing.exchange(isServing, ordering: .releasing) != isServing else { return }
+        for loop in loops { loop.ring() }
+    }
+
+    /// While it drains: it has taken requests whose answers are still to come.
+    package var owesAnswers: Bool { loops.contains { $0.owesAnswers.load(ordering: .relaxed) } }
+
+    private var loops: [LoopMailbox] {
+        state.withLock { if case .running(_, let loops) = $0 { loops } else { [] } }
     }
 
     /// Closes everything and waits for the threads to end. Does nothing the second time.

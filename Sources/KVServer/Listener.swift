@@ -3,23 +3,24 @@ internal import Glibc
 internal import KVSecurity
 
 /// The socket that takes new connections. Not blocking.
-package struct Listener: Sendable {
-    package let socket: Int32
-    package let address: BoundAddress
+struct Listener: Sendable {
+    let socket: Int32
+    let address: BoundAddress
     /// Nil = connections are not encrypted.
     let credentials: TLSCredentials?
     private let acceptsPlain: Bool
 
-    var isSecure: Bool { credentials != nil }
+    /// Nil = ShardKV's own protocol.
+    let port: (any Port)?
 
     /// For a new connection, with the certificates that are there now.
-    package func makeTLS(isHTTP2: Bool = false) -> TLSLayer? {
-        credentials.map { TLSLayer($0.context, acceptsPlain: acceptsPlain, isHTTP2: isHTTP2) }
+    func makeTLS() -> TLSLayer? {
+        credentials.map { TLSLayer($0.context, acceptsPlain: acceptsPlain, isHTTP2: port != nil) }
     }
 
     /// Resolves the host, binds exactly that address and listens. Where a name has several addresses, an IPv4 one comes
     /// first: every client reaches it.
-    package init(_ configuration: ListenerConfiguration) throws(ServerError) {
+    init(_ configuration: ListenerConfiguration) throws(ServerError) {
         let (host, port) = (configuration.host, configuration.port)
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
@@ -80,6 +81,7 @@ package struct Listener: Sendable {
         self.address = address
         credentials = configuration.credentials
         acceptsPlain = configuration.acceptsPlain
+        port = configuration.translator
     }
 
     /// Small writes leave at once, and a peer that vanished is noticed after two minutes.

@@ -12,6 +12,8 @@ package struct ListenerConfiguration: Sendable {
     package var acceptsPlain = false
     /// The server does not start at an address that other machines reach.
     package var isForThisMachine: Bool
+    /// Nil = clients speak ShardKV's own protocol.
+    package var translator: (any Port)?
 
     package init(host: String, port: UInt16, credentials: TLSCredentials? = nil, isForThisMachine: Bool = false) {
         self.host = host

@@ -19,16 +19,17 @@ final class LoopMailbox: Sendable, LateAnswers {
     private let isRung = Atomic(false)
     /// The loop's thread.
     private let thread = Atomic<pthread_t>(0)
+    /// While the server drains: a connection of this loop waits for a late answer.
+    let owesAnswers = Atomic(false)
     /// Only the loop's thread uses these two.
     nonisolated(unsafe) let lateFrames = LateFrames()
     /// The loop's own thread has asked for another pass.
     @exclusivity(unchecked) nonisolated(unsafe) var wantsPass = false
 
     /// The tokens of what is no connection: no pointer has these values.
-    static let listenerToken: UInt64 = 0
-    static let alarmToken: UInt64 = 1
-    static let secureListenerToken: UInt64 = 2
-    static let lastToken = secureListenerToken
+    static let alarmToken: UInt64 = 0
+    static let firstListenerToken: UInt64 = 1
+    static let lastToken: UInt64 = 255
 
     init() throws(ServerError) {
         epoll = try Epoll()

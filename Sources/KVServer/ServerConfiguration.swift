@@ -2,7 +2,6 @@ package import KVCore
 
 /// Where a server listens, with how many threads, and what it spends at most on its connections.
 package struct ServerConfiguration: Sendable {
-    /// One without TLS at the most, and one with it.
     package var listeners: [ListenerConfiguration]
     /// Each thread runs a loop of its own; a connection stays with one of them.
     package var threadCount: Int

@@ -2,6 +2,8 @@ internal import Synchronization
 
 /// What the loops of one server share: its state, and what their connections hold together.
 final class ServerGauges: Sendable {
+    /// What the ports say to health checks.
+    let isServing = Atomic<Bool>(true)
     let isDraining = Atomic<Bool>(false)
     let isStopping = Atomic<Bool>(false)
     let connectionCount = Atomic<Int>(0)

@@ -9,9 +9,9 @@ internal import Synchronization
 /// is one.
 extension ServerLoop {
     /// Takes the connections that wait.
-    mutating func accept(isSecure: Bool) {
+    mutating func accept(at index: Int) {
         for _ in 0..<Acceptor.burst {
-            switch acceptor?.accept(isSecure: isSecure) {
+            switch acceptor?.accept(at: index) {
             case nil, .nobodyWaits: return
             case .exhausted(let failure):
                 let isNews = acceptor!.pause(at: clock.monotonic, on: mailbox.epoll)
@@ -21,31 +21,31 @@ extension ServerLoop {
                     logger.warning("no new connections are accepted for now", metadata: ["reason": "\(reason)"])
                 }
                 return
-            case .connection(let socket): admit(socket, isSecure: isSecure)
+            case .connection(let socket): admit(socket, of: acceptor!.listeners[index])
             }
         }
     }
 
-    private mutating func admit(_ socket: Int32, isSecure: Bool) {
+    private mutating func admit(_ socket: Int32, of listener: Listener) {
         let (count, limit) = (gauges.connectionCount.load(ordering: .relaxed), maxConnections)
         if count < unreservedConnections {
-            return welcome(socket, isSecure: isSecure, to: acceptor!.pickLoop())
+            return welcome(socket, of: listener, to: acceptor!.pickLoop())
         }
         if acceptor!.isWorthWarning(at: clock.monotonic) {
             let limits = "limit \(limit), of which \(limit - unreservedConnections) are reserved"
             logger.warning("clients are turned away: \(count) connections (\(limits)); raise --max-connections")
         }
         if count >= limit {
-            guard let oldest = trials.first else { return refuse(socket) }
+            guard let oldest = trials.first else { return refuse(socket, of: listener) }
             gauges.turnedAway.add(1, ordering: .relaxed)
             close(oldest)
         }
-        welcome(socket, isSecure: isSecure, to: mailbox, trial: .begun)
+        welcome(socket, of: listener, to: mailbox, trial: .begun)
     }
 
     private mutating func welcome(
         _ socket: Int32,
-        isSecure: Bool,
+        of listener: Listener,
         to loop: LoopMailbox,
         trial: Connection.Trial = .none
     ) {
@@ -62,7 +62,8 @@ extension ServerLoop {
         )
         connection.pointee.trial = trial
         connection.pointee.acceptedAt = clock.monotonic
-        if isSecure { connection.pointee.tls = acceptor!.secureListener?.makeTLS() }
+        connection.pointee.tls = listener.makeTLS()
+        connection.pointee.port = listener.port
         loop.handOver(connection)
     }
 
@@ -85,16 +86,21 @@ extension ServerLoop {
             } else if connection.pointee.trial == .proved {
                 connection.pointee.trial = .greeted
             } else {
-                gauges.turnedAway.add(1, ordering: .relaxed)
-                connection.pointee.trial = .greeted
-                end(connection, excess)
+                turnAway(connection)
             }
         }
     }
 
+    /// Ends a connection on trial for which there is no place.
+    mutating func turnAway(_ connection: Connection.Pointer) {
+        gauges.turnedAway.add(1, ordering: .relaxed)
+        connection.pointee.trial = .greeted
+        end(connection, excess)
+    }
+
     /// Anonymous clients hold the place that a client would have. They may yet show a token, so half of the reserve
     /// stays free.
-    private func hasPlace(for connection: Connection.Pointer) -> Bool {
+    func hasPlace(for connection: Connection.Pointer) -> Bool {
         let count = gauges.connectionCount.load(ordering: .relaxed)
         let known = count - gauges.anonymousCount.load(ordering: .relaxed)
         return !connection.pointee.isAnonymous && known <= unreservedConnections
@@ -102,7 +108,7 @@ extension ServerLoop {
     }
 
     /// It may stay.
-    private mutating func endTrial(_ connection: Connection.Pointer) {
+    mutating func endTrial(_ connection: Connection.Pointer) {
         connection.pointee.trial = .none
         // A connection that ends, or leaves its answers unread, keeps its deadline.
         if connection.pointee.phase == .open && connection.pointee.output.isEmpty { connection.pointee.deadline = 0 }
@@ -120,9 +126,9 @@ extension ServerLoop {
     }
 
     /// Tells a client in excess why it is not served.
-    private mutating func refuse(_ socket: Int32) {
+    private mutating func refuse(_ socket: Int32, of listener: Listener) {
         gauges.turnedAway.add(1, ordering: .relaxed)
-        ServerConnection.goAway(excess, to: output)
+        if listener.port == nil { ServerConnection.goAway(excess, to: output) }
         _ = send(socket, output.base, output.count, Int32(MSG_NOSIGNAL))
         output.clear()
         // A socket closed over unread bytes is reset, and the client may never see the reason.

@@ -10,7 +10,9 @@ extension ServerLoop {
 
     /// One pass of a connection that has something to read, or room to write.
     mutating func handle(_ connection: Connection.Pointer, events: UInt32, handler: some RequestHandler) {
-        if connection.pointee.interest != Epoll.readable {
+        if let session = connection.pointee.session {
+            handle(connection, session, events: events, handler: handler)
+        } else if connection.pointee.interest != Epoll.readable {
             if events & Epoll.broken != 0 { return close(connection) }
             // It has become one that waits for its turn since.
             if connection.pointee.interest == Epoll.none { return }
@@ -151,7 +153,7 @@ extension ServerLoop {
         if connection.pointee.hasEnded, connection.pointee.phase == .open,
             connection.pointee.protocolState.owedCount == 0
         {
-            connection.pointee.phase = .closing
+            dropSession(of: connection)
         }
         let hasUnsent = !connection.pointee.output.isEmpty
         if connection.pointee.phase == .closing && !hasUnsent {

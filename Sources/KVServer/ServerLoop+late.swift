@@ -25,7 +25,13 @@ extension ServerLoop {
             guard let connection else { continue }
             settleDebt(of: connection, answers: count)
             // Behind the last frame of a connection that ends, no other one can follow.
-            if connection.pointee.phase == .open { finish(connection) } else { output.clear() }
+            if connection.pointee.phase != .open {
+                output.clear()
+            } else if let session = connection.pointee.session {
+                finish(connection, session)
+            } else {
+                finish(connection)
+            }
         }
     }
 
@@ -46,7 +52,12 @@ extension ServerLoop {
             requests.count >= FrameHeader.byteCount
             && FrameHeader(reading: requests.baseAddress!).code == Method.store.rawValue
         if isStore && handler.isMember(connection: connection.pointee.protocolState.number) { return }
-        connection.pointee.owedBytes += requests.count + lateBytes + answers * Self.owedRequestBytes
+        owe(connection, answers: answers, bytes: requests.count + lateBytes)
+    }
+
+    /// - Parameter bytes: of the requests, and of the records that they hold.
+    func owe(_ connection: Connection.Pointer, answers: Int, bytes: Int) {
+        connection.pointee.owedBytes += bytes + answers * Self.owedRequestBytes
     }
 
     /// `finish` where the client may be owed so much that it counts.

@@ -82,11 +82,17 @@ extension ServerLoop {
         connection.pointee.partialAnswer = nil
         connection.pointee.owedBytes = 0
         turns.remove(connection)
-        connection.pointee.phase = .closing
+        let session = connection.pointee.session
+        dropSession(of: connection)
         _ = chargeMemory(of: connection)
         var error = error
         error.serverTimeMilliseconds = clock.now
-        ServerConnection.goAway(error, to: output)
+        if let session {
+            session.abort()
+            _ = session.write(to: output, limit: configuration.outputLimitBytes)
+        } else {
+            ServerConnection.goAway(error, to: output)
+        }
         guard sendOutput(connection) else { return }
         settle(connection)
     }
@@ -95,6 +101,10 @@ extension ServerLoop {
     mutating func sayGoAway(_ connection: Connection.Pointer) {
         connection.pointee.knowsDraining = true
         guard connection.pointee.phase == .open else { return }
+        if let session = connection.pointee.session {
+            session.beginDraining()
+            return finish(connection, session)
+        }
         let error = RPCError(
             .unavailable,
             "the server is shutting down",

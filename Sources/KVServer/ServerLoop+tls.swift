@@ -23,8 +23,9 @@ extension ServerLoop {
         let arrived = UnsafeRawBufferPointer(rebasing: buffer[..<count])
         switch tls.greeting(arrived) {
         case .secure: break
-        case .plain(isAccepted: false): return refusePlain(connection)
-        case .plain(isAccepted: true):
+        case .plain(isAccepted: false) where connection.pointee.session == nil: return refusePlain(connection)
+        case .plain(let isAccepted):
+            if !isAccepted { connection.pointee.session?.noteMissingTLS() }
             connection.pointee.tls = nil
             room.copyMemory(from: arrived)
             return count
@@ -40,6 +41,7 @@ extension ServerLoop {
             if isNew && tls.session.isEstablished {
                 let names = tls.session.peerNames
                 if !names.isEmpty { handler.identified(connection: number, names: names) }
+                connection.pointee.session?.identified(names: names)
             }
             guard sendAnswer(connection) else { return -1 }
             if decrypted > 0 { return decrypted }
@@ -102,7 +104,8 @@ extension ServerLoop {
     private mutating func end(_ connection: Connection.Pointer, saying bytes: UnsafeRawBufferPointer) {
         connection.pointee.tls = nil
         connection.pointee.input.clear()
-        connection.pointee.phase = .closing
+        dropSession(of: connection)
+        _ = chargeMemory(of: connection)
         output.append(bytes)
         guard sendOutput(connection) else { return }
         settle(connection)

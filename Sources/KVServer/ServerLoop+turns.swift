@@ -16,8 +16,9 @@ extension ServerLoop {
         connection.pointee.awaitsTurn = false
         if handler.lateCount > lateCount {
             connection.pointee.protocolState.owedCount += 1
-            owe(connection, answers: 1, to: .init(start: nil, count: 0), lateBytes: handler.lateBytes, handler)
+            owe(connection, answers: 1, bytes: handler.lateBytes)
         }
+        if let session = connection.pointee.session { return finish(connection, session) }
         guard sendOutput(connection), sendRest(connection) else { return }
         if connection.pointee.output.isEmpty && connection.pointee.hasWaitingFrames && !connection.pointee.isPaused {
             handleWaiting(connection, handler: handler)
@@ -26,8 +27,18 @@ extension ServerLoop {
         }
     }
 
-    /// Begins with the request at the start of the input. Returns whether the answer, if there is one, is in `output`.
+    /// Begins with the next request. Returns whether the answer, if there is one, is in `output`.
     private mutating func beginAnswer(_ connection: Connection.Pointer, handler: some RequestHandler) -> Bool {
+        let rest =
+            if let session = connection.pointee.session { begin(session, handler) } else { begin(connection, handler) }
+        guard let rest else { return true }
+        connection.pointee.longAnswer = rest
+        connection.pointee.partialAnswer = OutputBuffer(capacity: Self.partialBytes)
+        return false
+    }
+
+    /// Begins with the request at the start of the input.
+    private func begin(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> (any LongAnswer)? {
         // Who waits no longer than it has waited here is gone.
         let waited = clock.busyNow - connection.pointee.readAt
         connection.pointee.protocolState.refusedTimeout = UInt32(clamping: waited)
@@ -43,13 +54,10 @@ extension ServerLoop {
             connection.pointee.trial = .guest
             connection.pointee.deadline = 0
         }
-        guard let rest = begun.rest else { return true }
-        connection.pointee.longAnswer = rest
-        connection.pointee.partialAnswer = OutputBuffer(capacity: Self.partialBytes)
-        return false
+        return begun.rest
     }
 
-    /// Does the steps of one turn. Returns whether the answer is in the connection's output.
+    /// Does the steps of one turn. Returns whether the answer is in the connection's output or session.
     private mutating func continueAnswer(_ connection: Connection.Pointer) -> Bool {
         guard let answer = connection.pointee.longAnswer, let partial = connection.pointee.partialAnswer else {
             return true
@@ -58,7 +66,11 @@ extension ServerLoop {
         guard steps.contains(where: { _ in answer.step(now: clock.now, output: partial) }) else { return false }
         connection.pointee.longAnswer = nil
         connection.pointee.partialAnswer = nil
-        connection.pointee.output.append(from: partial)
+        if let session = connection.pointee.session {
+            session.deliver(partial.bytes)
+        } else {
+            connection.pointee.output.append(from: partial)
+        }
         return true
     }
 

@@ -59,6 +59,10 @@ struct ServerLoop: ~Copyable {
     /// Who has one of the reserved connections and must show that it may, the oldest first. They stay in the loop that
     /// accepts.
     var trials: [Connection.Pointer] = []
+    /// Judges the calls of sessions. Nil = all are allowed.
+    private var callGuard: (any CallGuard)?
+    /// What the sessions know of the node's health.
+    var isServing = true
     private var isDraining = false
     /// Some connections are not told yet that the server is draining.
     private var owesGoAway = false
@@ -111,6 +115,7 @@ struct ServerLoop: ~Copyable {
         var pause = 0
         var nextEvent = 0
         var accessRevision = handler.accessRevision
+        callGuard = handler.makeCallGuard()
 
         while true {
             if nextEvent == eventCount {
@@ -147,7 +152,7 @@ struct ServerLoop: ~Copyable {
             pause = endPass(handler)
             if !trials.isEmpty { judgeTrials(handler) }
             if !isDraining, gauges.isDraining.load(ordering: .acquiring) { beginDraining() }
-            if owesGoAway { sayGoAway() }
+            if isDraining { drain() }
             if !ended.isEmpty { tellEnded(handler) }
             if clock.monotonic >= nextMaintenance {
                 // Much work of its own takes its turn where requests come all the time, and all the turns where none
@@ -178,11 +183,11 @@ struct ServerLoop: ~Copyable {
     private mutating func handle(token: UInt64, events: UInt32) {
         switch token {
         case LoopDialer.tokenBit...: dialer.handle(token: token, events: events)
-        case LoopMailbox.listenerToken: accept(isSecure: false)
-        case LoopMailbox.secureListenerToken: accept(isSecure: true)
+        case LoopMailbox.firstListenerToken...: accept(at: Int(token - LoopMailbox.firstListenerToken))
         default:
             mailbox.silenceAlarm()
             giveMemory()
+            noticeHealth()
         }
     }
 
@@ -202,9 +207,15 @@ struct ServerLoop: ~Copyable {
             expect(connection, by: connection.pointee.deadline)
             planDeadlineCheck(at: connection.pointee.acceptedAt + configuration.trialMilliseconds)
             if connection.pointee.trial != .none { trials.append(connection) }
+            guard let port = connection.pointee.port.take() else { continue }
+            let number = connection.pointee.protocolState.number
+            let session = port.makeSession(connection: number, callGuard: callGuard, configuration: configuration)
+            session.setServing(isServing)
+            connection.pointee.session = session
+            planDeadlineCheck(at: clock.monotonic)
         }
         // Only after this pass's events: it may end a connection that has one.
-        owesGoAway = isDraining && !arrived.isEmpty
+        owesGoAway = owesGoAway || isDraining && !arrived.isEmpty
     }
 
     private mutating func tellEnded(_ handler: some RequestHandler) {
@@ -219,10 +230,19 @@ struct ServerLoop: ~Copyable {
         acceptor = nil
     }
 
-    private mutating func sayGoAway() {
-        owesGoAway = false
-        // Backwards: a connection that turns out to be broken is replaced by the last in the list.
-        for connection in connections.reversed() where !connection.pointee.knowsDraining { sayGoAway(connection) }
+    private mutating func drain() {
+        if exchange(&owesGoAway, with: false) {
+            forEachConnection { loop, connection in if !connection.pointee.knowsDraining { loop.sayGoAway(connection) }
+            }
+        }
+        let isOwed = connections.contains { $0.pointee.protocolState.owedCount > 0 && $0.pointee.phase == .open }
+        mailbox.owesAnswers.store(isOwed, ordering: .relaxed)
+    }
+
+    /// - Parameter body: may close any connection. Then it may meet another one twice.
+    mutating func forEachConnection(_ body: (inout ServerLoop, Connection.Pointer) -> Void) {
+        // Backwards: a connection that is closed is replaced by the last in the list.
+        for index in connections.indices.reversed() where index < connections.count { body(&self, connections[index]) }
     }
 
     private mutating func closeAll() {
@@ -234,21 +254,23 @@ struct ServerLoop: ~Copyable {
     private mutating func checkDeadlines(_ handler: some RequestHandler) {
         acceptor?.resumeIfDue(at: clock.monotonic, on: mailbox.epoll)
         nextDeadlineCheck = acceptor?.resumesAt ?? .max
-        for connection in connections.reversed() {
-            if connection.pointee.isAnonymous, staysAnonymous(connection, handler), hasOverstayed(connection) {
-                close(connection)
-                continue
-            }
-            let deadline = connection.pointee.deadline
-            if deadline == 0 { continue }
-            if deadline > clock.monotonic {
-                expect(connection, by: deadline)
-                continue
-            }
+        forEachConnection { loop, connection in loop.checkDeadline(of: connection, handler) }
+    }
+
+    private mutating func checkDeadline(of connection: Connection.Pointer, _ handler: some RequestHandler) {
+        if connection.pointee.isAnonymous, staysAnonymous(connection, handler), hasOverstayed(connection) {
+            return close(connection)
+        }
+        let deadline = connection.pointee.deadline
+        if deadline != 0 && deadline <= clock.monotonic {
             let isMidway = !connection.pointee.input.isEmpty || !connection.pointee.output.isEmpty
             if isMidway { gauges.endedForRate.add(1, ordering: .relaxed) }
-            close(connection)
+            return close(connection)
         }
+        expect(connection, by: deadline)
+        guard let session = connection.pointee.session else { return }
+        if connection.pointee.nextStallCheck <= clock.monotonic { return endStalledCalls(of: connection, session) }
+        planDeadlineCheck(at: connection.pointee.nextStallCheck)
     }
 
     /// Closes `connection` at `deadline` of the monotonic clock unless it is told otherwise before; 0 = never.

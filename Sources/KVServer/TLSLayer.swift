@@ -1,9 +1,9 @@
 internal import Glibc
-package import KVSecurity
+internal import KVSecurity
 internal import KVWire
 
 /// TLS between a connection's bytes and its socket. One thread owns it.
-package final class TLSLayer {
+final class TLSLayer {
     /// Room that a read needs beyond what is asked for: records arrive whole.
     static let slackBytes = 2 * TLSSession.recordBytes
     /// How far a read goes beyond the end of the current record. What follows may be many tiny records.
@@ -14,7 +14,7 @@ package final class TLSLayer {
     /// How much is encrypted before the socket has taken it: a client that does not read holds no more.
     private static let chunkBytes = 256 << 10
 
-    @exclusivity(unchecked) package var session: TLSSession
+    @exclusivity(unchecked) var session: TLSSession
     /// Ciphertext that the socket has not taken.
     @exclusivity(unchecked) private var unsent = ByteQueue()
     /// The bytes for which it stands. Their sender still has them, and shows them again.
@@ -39,20 +39,20 @@ package final class TLSLayer {
         plainStart = nil
     }
 
-    package enum Greeting {
+    enum Greeting {
         /// Of TLS, or of nothing that is known.
         case secure
         case plain(isAccepted: Bool)
     }
 
     /// What a client speaks, by the first bytes that have arrived.
-    package func greeting(_ arrived: UnsafeRawBufferPointer) -> Greeting {
+    func greeting(_ arrived: UnsafeRawBufferPointer) -> Greeting {
         if session.isEstablished || session.heldBytes > 0 || arrived.first != plainStart { return .secure }
         return .plain(isAccepted: acceptsPlain)
     }
 
     /// Where the next ciphertext is read, if `roomBytes` are free for what it holds. Empty = the room is too small.
-    package func readBuffer(in workspace: TLSWorkspace, for roomBytes: Int) -> UnsafeMutableRawBufferPointer {
+    func readBuffer(in workspace: TLSWorkspace, for roomBytes: Int) -> UnsafeMutableRawBufferPointer {
         let count = min(session.missingBytes + Self.aheadBytes, roomBytes - session.heldBytes, workspace.input.count)
         return UnsafeMutableRawBufferPointer(rebasing: workspace.input[..<max(0, count)])
     }
@@ -62,7 +62,7 @@ package final class TLSLayer {
     /// - Parameter isFull: the read has filled its buffer.
     /// - Parameter receive: as `recv` of the system. A failure shows again in the next turn.
     /// - Returns: how many bytes are in `room` now.
-    package func decrypt(
+    func decrypt(
         _ arrived: UnsafeRawBufferPointer,
         isFull: Bool,
         into room: UnsafeMutableRawBufferPointer,
@@ -83,13 +83,13 @@ package final class TLSLayer {
     }
 
     /// The memory of what waits here, in bytes.
-    package var heldBytes: Int { unsent.capacity }
+    var heldBytes: Int { unsent.capacity }
 
     /// Encrypts and sends, as `send` of the system would without TLS.
     /// - Parameter bytes: begin where the last call's ended.
     /// - Parameter send: sends to the socket; negative = it takes nothing now, or is broken.
     /// - Returns: how many of the bytes are done with, which is all of them or too few; negative as `send`.
-    package func send(
+    func send(
         _ bytes: UnsafeRawBufferPointer,
         by buffer: CipherBuffer,
         _ send: (UnsafeRawBufferPointer) -> Int

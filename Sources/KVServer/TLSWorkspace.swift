@@ -1,7 +1,7 @@
-package import KVSecurity
+internal import KVSecurity
 
 /// What all encrypted connections of a loop share: buffers, and the time and the memory for handshakes.
-package final class TLSWorkspace {
+final class TLSWorkspace {
     /// How much earlier than a new handshake one that has begun may go on, so that it ends soon.
     private static let headStartNanoseconds: UInt64 = 1_000_000
     /// A step that seems longer was interrupted.
@@ -11,9 +11,9 @@ package final class TLSWorkspace {
     private static let warningMilliseconds: UInt64 = 60_000
 
     /// Where ciphertext is read.
-    package let input = UnsafeMutableRawBufferPointer.allocate(byteCount: TLSLayer.maxReadBytes, alignment: 64)
+    let input = UnsafeMutableRawBufferPointer.allocate(byteCount: TLSLayer.maxReadBytes, alignment: 64)
     /// Where it is written.
-    package let output = CipherBuffer()
+    let output = CipherBuffer()
     /// When the last step of a handshake began, and when the next one may, in nanoseconds of the steady clock.
     private var stepBegan: UInt64 = 0
     private var nextStep: UInt64 = 0
@@ -25,7 +25,7 @@ package final class TLSWorkspace {
     private var warnings: [TLSError: UInt64] = [:]
 
     /// - Parameter budgetBytes: what the connections of all loops may hold. Handshakes may take a quarter as much.
-    package init(budgetBytes: Int, loopCount: Int) {
+    init(budgetBytes: Int, loopCount: Int) {
         maxHandshakeBytes = max(Self.leastHandshakeBytes, budgetBytes / 4) / loopCount
     }
 
@@ -33,14 +33,14 @@ package final class TLSWorkspace {
 
     /// Whether there is time for a step of a handshake. Handshakes take two thirds of the loop's time at most. They are
     /// timed, not counted, because some key exchanges take twenty times as long as others.
-    package func mayStep(_ connection: UInt64, at now: UInt64 = SteadyClock.nanoseconds) -> Bool {
+    func mayStep(_ connection: UInt64, at now: UInt64 = SteadyClock.nanoseconds) -> Bool {
         stepBegan = now
         return now + (handshakes[connection] == nil ? 0 : Self.headStartNanoseconds) >= nextStep
     }
 
     /// Books a step of a handshake.
     /// - Returns: the connections that have to end, so that the handshakes fit: the oldest others.
-    package func didStep(_ connection: UInt64, of session: borrowing TLSSession) -> [UInt64] {
+    func didStep(_ connection: UInt64, of session: borrowing TLSSession) -> [UInt64] {
         endStep(of: connection)
         if session.isEstablished { return [] }
         var ended: [UInt64] = []
@@ -54,18 +54,18 @@ package final class TLSWorkspace {
     }
 
     /// Books the time of a step, and forgets its handshake.
-    package func endStep(of connection: UInt64, at now: UInt64 = SteadyClock.nanoseconds) {
+    func endStep(of connection: UInt64, at now: UInt64 = SteadyClock.nanoseconds) {
         nextStep = max(nextStep, stepBegan) + min(now - stepBegan, Self.longestStepNanoseconds) * 3 / 2
         endHandshake(of: connection)
     }
 
     /// The connection is gone.
-    package func endHandshake(of connection: UInt64) {
+    func endHandshake(of connection: UInt64) {
         handshakeBytes -= handshakes.removeValue(forKey: connection) ?? 0
     }
 
     /// Once a minute for each kind of failure.
-    package func isWorthWarning(_ error: TLSError, at now: UInt64) -> Bool {
+    func isWorthWarning(_ error: TLSError, at now: UInt64) -> Bool {
         if let next = warnings[error], now < next { return false }
         warnings[error] = now + Self.warningMilliseconds
         return true

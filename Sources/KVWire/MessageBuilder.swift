@@ -1,9 +1,9 @@
 internal import CKeyValueProto
-internal import CProtobufC
+package import CProtobufC
 
 /// The memory behind one outgoing C message: what its pointers point at lives as long as this. For the messages off
 /// the hot path.
-final class MessageBuilder {
+package final class MessageBuilder {
     /// Small parts share a block of this size.
     private static let blockBytes = 1000
     private var blocks: [UnsafeMutableRawPointer] = []
@@ -12,16 +12,19 @@ final class MessageBuilder {
     /// The unused end of the last shared block.
     @exclusivity(unchecked) private var room = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
+    package init() {}
+
     deinit { for block in blocks { block.deallocate() } }
 
-    func make<Message>(_ initialize: (UnsafeMutablePointer<Message>?) -> Void) -> UnsafeMutablePointer<Message> {
+    package func make<Message>(_ initialize: (UnsafeMutablePointer<Message>?) -> Void) -> UnsafeMutablePointer<Message>
+    {
         let message = allocate(Message.self, count: 1)
         initialize(message)
         return message
     }
 
     /// A NUL-terminated copy; what follows a NUL in `string` is left out.
-    func text(_ string: String) -> UnsafeMutablePointer<CChar> {
+    package func text(_ string: String) -> UnsafeMutablePointer<CChar> {
         let utf8 = Array(string.utf8.prefix { $0 != 0 })
         let copy = allocate(CChar.self, count: utf8.count + 1)
         for (index, byte) in utf8.enumerated() { copy[index] = CChar(bitPattern: byte) }
@@ -30,7 +33,7 @@ final class MessageBuilder {
     }
 
     /// Large bytes are not copied: an array's storage stays where it is for as long as `viewed` holds it.
-    func bytes(_ bytes: [UInt8]) -> ProtobufCBinaryData {
+    package func bytes(_ bytes: [UInt8]) -> ProtobufCBinaryData {
         if bytes.count >= Self.blockBytes / 4 {
             viewed.append(bytes)
             return bytes.withUnsafeBytes { ProtobufCBinaryData(viewing: $0) }
@@ -41,7 +44,7 @@ final class MessageBuilder {
     }
 
     /// The count and elements of a repeated field.
-    func list<Value, Element>(
+    package func list<Value, Element>(
         _ values: [Value],
         _ element: (Value) -> Element
     ) -> (Int, UnsafeMutablePointer<Element?>?) {
@@ -51,7 +54,7 @@ final class MessageBuilder {
     }
 
     /// The count and elements of a repeated field of numbers.
-    func numbers<Number>(_ values: [Number]) -> (Int, UnsafeMutablePointer<Number>?) {
+    package func numbers<Number>(_ values: [Number]) -> (Int, UnsafeMutablePointer<Number>?) {
         let array = allocate(Number.self, count: values.count)
         array.update(from: values, count: values.count)
         return (values.count, array)

@@ -23,12 +23,13 @@ def free_ports(count: int) -> list[int]:
 
 
 class Cluster:
-    """A server for each node; `shards` says which nodes have shard 1, 2, …"""
+    """A server for each node; `shards` says which nodes have shard 1, 2, … The `idle` nodes have none."""
 
-    def __init__(self, shards: list[list[str]]) -> None:
-        nodes = sorted({node for members in shards for node in members})
-        ports = free_ports(2 * len(nodes))
-        ports, grpc_ports = ports[: len(nodes)], ports[len(nodes) :]
+    def __init__(self, shards: list[list[str]], idle: tuple[str, ...] = ()) -> None:
+        nodes = sorted({node for members in shards for node in members} | set(idle))
+        ports = free_ports(3 * len(nodes))
+        ports, grpc_ports, admin_ports = ports[0::3], ports[1::3], ports[2::3]
+        self.admins = {node: f"127.0.0.1:{port}" for node, port in zip(nodes, admin_ports, strict=True)}
         self._directory = tempfile.TemporaryDirectory()
         self.map = Path(self._directory.name, "map.json")
         addresses = {node: {"address": "127.0.0.1", "port": port} for node, port in zip(nodes, ports, strict=True)}
@@ -48,8 +49,8 @@ class Cluster:
         return []
 
     def _start(self, node: str) -> subprocess.Popen[bytes]:
-        options = ["--node", node, "--grpc-listen", self.targets[node], *self._options(node)]
-        line = [PROGRAM, "server", "--shardmap", str(self.map), *options]
+        options = ["--node", node, "--grpc-listen", self.targets[node], "--admin-listen", self.admins[node]]
+        line = [PROGRAM, "server", "--shardmap", str(self.map), *options, *self._options(node)]
         with Path(self._directory.name, node + ".log").open("wb") as log:
             return subprocess.Popen(line, env=self._environment, stderr=log)
 

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import os
+import re
+import secrets
 import signal
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -74,12 +78,18 @@ class StoreTests(ClusterTest):
         self.assertFalse(first.condition_failed)
         second = store.Set(request, timeout=10)
         self.assertTrue(second.condition_failed)
-        self.assertEqual(second.current_version_time, first.version_time)
+        self.assertEqual(second.version, first.version)
         held = store.Get(kv.GetRequest(key=b"lock", with_metadata=True), timeout=10)
-        self.assertEqual(held.version_writer, first.version_writer)
-        version = {"if_version_time": held.version_time, "if_version_writer": held.version_writer}
-        deleted = store.Delete(kv.DeleteRequest(key=b"lock", **version), timeout=10)
+        self.assertEqual(held.version, first.version)
+        deleted = store.Delete(kv.DeleteRequest(key=b"lock", if_version=held.version), timeout=10)
         self.assertFalse(deleted.condition_failed)
+
+    def test_a_call_with_an_id_takes_effect_once(self) -> None:
+        call = kv.CallId(client=secrets.randbits(64), began_ms=int(time.time() * 1000))
+        request = kv.SetRequest(key=b"once", value=b"mine", if_absent=True, with_version=True, call=call)
+        answers = [store.Set(request, timeout=10) for store in self.stores.values()]
+        self.assertFalse(answers[0].condition_failed)
+        self.assertEqual(answers, [answers[0]] * 3)
 
     def test_large_values(self) -> None:
         value = os.urandom(20 << 20)
@@ -119,7 +129,6 @@ class ErrorTests(ClusterTest):
         invalid = grpc.StatusCode.INVALID_ARGUMENT
         self.assert_fails(invalid, store.Get, kv.GetRequest())
         self.assert_fails(invalid, store.Set, kv.SetRequest(key=b"k", ttl_ms=-1))
-        self.assert_fails(invalid, store.Set, kv.SetRequest(key=b"k", version_time=1, version_writer=2))
         self.assert_fails(invalid, store.GetShardContents, kv.GetShardContentsRequest(shard=9))
         self.assert_fails(invalid, store.GetShardContents, kv.GetShardContentsRequest(shard=1, page_token=b"n9\0a"))
         self.assert_fails(grpc.StatusCode.UNAUTHENTICATED, store.Recover, kv.RecoverRequest(shard=1))
@@ -137,13 +146,28 @@ class ErrorTests(ClusterTest):
 class ServiceTests(ClusterTest):
     def test_reflection_describes_the_service(self) -> None:
         database = ProtoReflectionDescriptorDatabase(self.channels["n1"])
-        self.assertEqual(list(database.get_services()), ["kv.Kv"])
+        self.assertEqual(list(database.get_services()), ["kv.Kv", "grpc.health.v1.Health"])
         pool = DescriptorPool(database)
         methods = [method.name for method in pool.FindServiceByName("kv.Kv").methods]
         self.assertEqual(methods, [method.name for method in kv.DESCRIPTOR.services_by_name["Kv"].methods])
         self.assertIn("key", pool.FindMessageTypeByName("kv.GetRequest").fields_by_name)
+        self.assertEqual(set(pool.FindServiceByName("grpc.health.v1.Health").methods_by_name), {"Check", "Watch"})
         with self.assertRaises(KeyError):
             pool.FindMessageTypeByName("kv.Nothing")
+
+    def test_connections_show_in_the_metrics(self) -> None:
+        def count() -> int:
+            opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+            with opener.open(f"http://{self.cluster.admins['n1']}/metrics", timeout=20) as answer:
+                return int(re.findall(r"^shardkv_connections (\d+)$", answer.read().decode(), re.MULTILINE)[0])
+
+        before = count()
+        for _ in range(50):
+            channel = grpc.insecure_channel(self.cluster.targets["n1"], [("grpc.use_local_subchannel_pool", 1)])
+            self.addCleanup(channel.close)
+            grpc.channel_ready_future(channel).result(20)
+        # Other connections may end meanwhile.
+        self.assertGreater(count(), before + 40)
 
     def test_examples(self) -> None:
         target = self.cluster.targets["n2"]
@@ -180,6 +204,26 @@ class FailureTests(ClusterTest):
         for key in keys:
             self.assertEqual(self.stores["n2"].Get(kv.GetRequest(key=key), timeout=10).value, key)
             self.stores["n2"].Set(kv.SetRequest(key=key, value=b"new"), timeout=10)
+
+
+class RestartTests(unittest.TestCase):
+    def test_calls_under_way_are_answered_before_a_node_ends(self) -> None:
+        cluster = Cluster([["n1"]], idle=("n2",))
+        self.addCleanup(cluster.close)
+        channel = grpc.insecure_channel(cluster.targets["n2"])
+        self.addCleanup(channel.close)
+        store = kv_pb2_grpc.KvStub(channel)
+        store.Set(kv.SetRequest(key=b"first"), timeout=10)
+        cluster.servers["n1"].send_signal(signal.SIGSTOP)
+        calls = [store.Set.future(kv.SetRequest(key=b"key %d" % number), timeout=20) for number in range(10)]
+        # n2 has the calls when it answers a later one.
+        health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=10)
+        cluster.servers["n2"].send_signal(signal.SIGTERM)
+        # Longer than a node waits for clients to which it owes nothing.
+        time.sleep(1.5)
+        cluster.servers["n1"].send_signal(signal.SIGCONT)
+        self.assertEqual([call.exception() for call in calls], [None] * 10)
+        self.assertEqual(cluster.servers["n2"].wait(60), 0)
 
 
 class KilledTests(ClusterTest):

@@ -91,7 +91,7 @@ class SecurityTests(unittest.TestCase):
         health = health_pb2_grpc.HealthStub(self.channel())
         answer = health.Check(health_pb2.HealthCheckRequest(), timeout=10)
         self.assertEqual(answer.status, health_pb2.HealthCheckResponse.SERVING)
-        self.assertEqual(list(ProtoReflectionDescriptorDatabase(self.channel()).get_services()), ["kv.Kv"])
+        self.assertIn("kv.Kv", ProtoReflectionDescriptorDatabase(self.channel()).get_services())
 
     def test_without_tls_only_health_is_told(self) -> None:
         with grpc.insecure_channel(self.cluster.targets["n1"]) as channel:

@@ -1,15 +1,22 @@
+import KVServer
 import KVWire
+import Synchronization
 import Testing
 
 @testable import KVGRPC
 
 struct CallTests {
-    @Test func aGetIsAnsweredByThisNodeOrByAnother() throws {
+    @Test func callsAreAnsweredAtOnceOrLateOrInSteps() throws {
         let server = try GRPCTestServer()
         let client = try HTTP2Probe(server.address)
         #expect(try client.get("here").value == "here")
-        #expect(try client.get("late").value == "late")
-        #expect(try client.get("elsewhere").value == "routed")
+        let late = client.send("/kv.Kv/Get", GetRequest(key: Array("late".utf8)).encoded())
+        #expect(client.answer(to: client.send("/kv.Kv/GetShardContents", [])).value == "steps")
+        server.shared.answerLate()
+        #expect(client.answer(to: late).value == "late")
+        #expect(try client.get("elsewhere").status == "14")
+        #expect(client.answer(to: client.send("/kv.Kv/Delete", [], [("grpc-timeout", "1H")])).value == "60 min")
+        #expect(client.answer(to: client.send("/kv.Kv/Delete", [], [("grpc-timeout", "0m")])).status == "4")
         let answer = try client.get("big1000000")
         #expect(answer.value?.utf8.count == 1_000_000)
         #expect(answer.status == "0")
@@ -50,20 +57,24 @@ struct CallTests {
         while states.count < 2, let frame = client.receive() {
             guard frame.stream == watch, frame.type == HTTP2Probe.FrameType.data else { continue }
             states.append(frame.payload.last!)
-            server.server.stopServing()
+            server.server.setServing(false)
         }
         #expect(states == [1, 2])
         #expect(client.answer(to: client.send("/grpc.health.v1.Health/Check", [])).messages == [[8, 2]])
     }
 
-    @Test func whoDrainsSendsClientsAway() throws {
+    @Test func aDrainingServerAnswersTheCallsUnderWay() throws {
         let server = try GRPCTestServer()
         let client = try HTTP2Probe(server.address)
+        _ = client.send("/grpc.health.v1.Health/Watch", [])
+        let late = client.send("/kv.Kv/Get", GetRequest(key: Array("late".utf8)).encoded())
         #expect(try client.get("here").value == "here")
         server.server.beginDraining()
-        var types: [UInt8] = []
-        while let frame = client.receive() { types.append(frame.type) }
-        #expect(types.contains(HTTP2Probe.FrameType.goAway))
+        while let frame = client.receive(), frame.type != HTTP2Probe.FrameType.goAway {}
+        #expect(eventually { server.server.owesAnswers })
+        server.shared.answerLate()
+        #expect(client.answer(to: late).value == "late")
+        while client.receive() != nil {}
         #expect(client.isAtEnd)
     }
 

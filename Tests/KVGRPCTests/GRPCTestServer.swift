@@ -1,20 +1,52 @@
-import Foundation
+import Glibc
 import KVCore
-import KVServer
 import KVWire
 import Logging
 import Synchronization
 
 @testable import KVGRPC
+@testable import KVServer
 
-/// Answers a Get with its key as the value. The key `big` and a number has so many bytes; `late` is answered later;
-/// `elsewhere` is not hosted here.
+/// Answers a Get with its key as the value. The key `big` and a number has so many bytes; `late` is answered when the
+/// test says so; `elsewhere` is not hosted here. Fails Sets as overloaded, answers Deletes with their timeout, and
+/// GetShardContents in steps.
 final class EchoHandler: RequestHandler {
-    private let decoder = RequestDecoder()
-    private let writer = ResponseWriter()
-    private let answers: any LateAnswers
+    final class Shared: Sendable {
+        let late = Mutex<[ReplyAddress]>([])
+        let accessRevision = Atomic<UInt64>(0)
 
-    init(_ answers: any LateAnswers) { self.answers = answers }
+        func answerLate() {
+            for address in late.withLock({ exchange(&$0, with: []) }) {
+                address.send(GetResponse(value: Array("late".utf8), wasFound: true))
+            }
+        }
+    }
+
+    private final class Steps: LongAnswer {
+        let requestID: UInt32
+        var stepsLeft = 100
+
+        init(_ requestID: UInt32) { self.requestID = requestID }
+
+        func step(now: UInt64, output: OutputBuffer) -> Bool {
+            stepsLeft -= 1
+            if stepsLeft > 0 { return false }
+            ResponseFrames().response(requestID, GetResponse(value: Array("steps".utf8), wasFound: true), to: output)
+            return true
+        }
+    }
+
+    private let writer = ResponseFrames()
+    private let answers: any LateAnswers
+    private let shared: Shared
+    private let isGuarded: Bool
+    private(set) var lateCount = 0
+
+    init(_ answers: any LateAnswers, _ shared: Shared, isGuarded: Bool) {
+        self.answers = answers
+        self.shared = shared
+        self.isGuarded = isGuarded
+    }
 
     func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
@@ -24,53 +56,48 @@ final class EchoHandler: RequestHandler {
     ) -> Int {
         var answered = 0
         while answered < requests.count && (answered == 0 || output.count < outputLimit) {
-            answer(requests[answered], output)
+            let id = requests[answered].requestID
+            do throws(RPCError) {
+                if let value = try value(for: requests[answered]) {
+                    writer.response(id, GetResponse(value: value, wasFound: true), to: output)
+                }
+            } catch { writer.error(id, error, to: output) }
             answered += 1
         }
         return answered
     }
 
-    private func answer(_ request: RequestFrame, _ output: OutputBuffer) {
-        decoder.reset(firstPayloadBytes: request.payload.count)
-        guard request.method == .get, let get = decoder.get(request.payload) else {
-            return writer.error(request.requestID, RPCError(.invalidArgument, "no Get: 100 % wrong"), to: output)
+    /// Nil = the answer comes late.
+    private func value(for request: RequestFrame) throws(RPCError) -> [UInt8]? {
+        guard request.isRouted else { throw RPCError(.internal, "not routed") }
+        if request.method == .set {
+            throw RPCError(.resourceExhausted, "busy", reason: .overloaded, retryAfterMilliseconds: 1020)
+        }
+        if request.method == .delete { return Array("\((request.timeoutMilliseconds + 59_999) / 60_000) min".utf8) }
+        guard let get = try? GetRequest(decoding: request.payload) else {
+            throw RPCError(.invalidArgument, "no Get: 100 % wrong")
         }
         let key = String(decoding: get.key, as: UTF8.self)
-        if key.hasPrefix("big"), let count = Int(key.dropFirst(3)) {
-            [UInt8](repeating: 1, count: count).withUnsafeBytes { writer.get(request.requestID, value: $0, to: output) }
-        } else if key == "late" {
-            let address = ReplyAddress(answers: answers, connection: request.connection, requestID: request.requestID)
-            Thread.detachNewThread { address.send(GetResponse(value: Array("late".utf8), wasFound: true)) }
-        } else if key == "elsewhere" {
-            writer.error(request.requestID, RPCError(.notFound, "not here", reason: .notHosted), to: output)
-        } else {
-            writer.get(request.requestID, value: get.key, to: output)
-        }
+        if key.hasPrefix("big"), let count = Int(key.dropFirst(3)) { return [UInt8](repeating: 1, count: count) }
+        if key == "elsewhere" { throw RPCError(.notFound, "not here", reason: .notHosted) }
+        guard key == "late" else { return get.key }
+        lateCount += 1
+        let address = ReplyAddress(answers: answers, connection: request.connection, requestID: request.requestID)
+        shared.late.withLock { $0.append(address) }
+        return nil
+    }
+
+    func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {
+        Steps(request.requestID)
     }
 
     func hello(connection: UInt64, now: UInt64) -> Hello {
         Hello(serverTimeMilliseconds: now, limits: Limits(), node: "n1", serverVersion: "1.0.0", mapEpoch: 7)
     }
 
+    var accessRevision: UInt64 { shared.accessRevision.load(ordering: .relaxed) }
+    func makeCallGuard() -> (any CallGuard)? { isGuarded ? OneTokenGuard() : nil }
     func maintain(now: UInt64) -> Int { 20 }
-}
-
-/// Fails Sets as overloaded, answers Deletes with their time-out, and all else with the value `routed`.
-struct EchoRouter: RequestRouter {
-    func route(
-        _ method: Method,
-        _ request: [UInt8],
-        timeoutMilliseconds: UInt64,
-        _ reply: ReplyAddress
-    ) -> @Sendable () -> Void {
-        if method == .set {
-            reply.send(RPCError(.resourceExhausted, "busy", reason: .overloaded, retryAfterMilliseconds: 1020))
-        } else {
-            let value = method == .delete ? "\(timeoutMilliseconds) ms" : "routed"
-            reply.send(GetResponse(value: Array(value.utf8), wasFound: true))
-        }
-        return {}
-    }
 }
 
 /// Lets the token `right` in, and the token `once` a single time.
@@ -85,25 +112,30 @@ final class OneTokenGuard: CallGuard {
 
 /// A server on a free port of this machine, shut down when it goes out of scope.
 final class GRPCTestServer {
-    let server: GRPCServer
+    let server: EpollServer
     let address: BoundAddress
+    let shared = EchoHandler.Shared()
 
-    init(isGuarded: Bool = false, _ configure: (inout GRPCServer.Configuration) -> Void = { _ in }) throws {
-        var configuration = GRPCServer.Configuration(
-            listener: ListenerConfiguration(host: "127.0.0.1", port: 0),
-            maxPayloadBytes: 8 << 20
-        )
-        configuration.threadCount = 2
+    init(isGuarded: Bool = false, _ configure: (inout ServerConfiguration) -> Void = { _ in }) throws {
+        let limits = Limits(maxKeyBytes: 1000, maxValueBytes: 8 << 20)
+        var configuration = ServerConfiguration(host: "127.0.0.1", port: 0, threadCount: 2, limits: limits)
+        configuration.listeners[0].translator = GRPCPort()
         configure(&configuration)
-        server = GRPCServer(configuration: configuration, router: EchoRouter(), logger: Logger(label: "test")) {
-            (EchoHandler($0), isGuarded ? OneTokenGuard() : nil)
+        server = EpollServer(configuration: configuration, logger: Logger(label: "test")) { [shared] in
+            EchoHandler($1, shared, isGuarded: isGuarded)
         }
-        address = try server.start()
+        address = try server.start()[0]
     }
 
     deinit { server.shutDown() }
 
-    var heldBytes: Int { server.gauges.heldBytes.load(ordering: .relaxed) }
+    var heldBytes: Int { server.usage.bytes }
 
     func get(_ key: String) throws -> HTTP2Probe.Answer { try HTTP2Probe(address).get(key) }
+}
+
+/// Whether something happens on another thread within 20 seconds.
+func eventually(_ condition: () -> Bool) -> Bool {
+    for _ in 0..<4000 where !condition() { usleep(5000) }
+    return condition()
 }

@@ -1,7 +1,7 @@
 import Glibc
+import KVServer
 import KVSharding
 import KVWire
-import Synchronization
 import Testing
 
 @testable import KVGRPC
@@ -113,16 +113,19 @@ struct HostileTests {
     }
 
     @Test func floodsOfControlFramesEndTheConnection() throws {
-        let server = try GRPCTestServer { $0.patienceMilliseconds = 100 }
+        let server = try GRPCTestServer { $0.sendTimeoutMilliseconds = 100 }
         let frames = [
             Frame(type: FrameType.ping, payload: Array(repeating: 1, count: 8)),
             Frame(type: FrameType.settings, payload: [0, 3, 0, 0, 0, 9]),
         ]
         for frame in frames {
             let client = try HTTP2Probe(server.address)
+            client.ping()
+            defer { withExtendedLifetime(client) {} }
             let many = Array(repeating: frame.bytes, count: 1000).flatMap { $0 }
             // Nothing is read of the answers.
             for _ in 0..<2000 where !client.send(many) { break }
+            #expect(eventually { server.server.connectionCount == 0 })
         }
         try expectItServes(server)
     }
@@ -138,7 +141,7 @@ struct HostileTests {
     }
 
     @Test func incompleteMessagesHaveABudget() throws {
-        let server = try GRPCTestServer { $0.budgetBytes = 4 << 20 }
+        let server = try GRPCTestServer { $0.memoryBudgetBytes = 4 << 20 }
         let client = try HTTP2Probe(server.address)
         let headers = HTTP2Probe.block(HTTP2Probe.callFields("/kv.Kv/Set"))
         var stream: UInt32 = 1
@@ -160,7 +163,7 @@ struct HostileTests {
     }
 
     @Test func callsWithoutMessagesHaveABudgetToo() throws {
-        let server = try GRPCTestServer { $0.budgetBytes = 256 << 10 }
+        let server = try GRPCTestServer { $0.memoryBudgetBytes = 256 << 10 }
         let client = try HTTP2Probe(server.address)
         client.send((0..<1000).flatMap { _ in client.call("/grpc.health.v1.Health/Watch", []).bytes })
         while client.receive() != nil {}
@@ -184,7 +187,7 @@ struct HostileTests {
     }
 
     @Test func anonymousClientsEndBeforeAClientThatHoldsMore() throws {
-        let server = try GRPCTestServer { $0.budgetBytes = 1 << 20 }
+        let server = try GRPCTestServer(isGuarded: true) { $0.memoryBudgetBytes = 1 << 20 }
         let anonymous = try (0..<8).map { _ in try HTTP2Probe(server.address) }
         for anonymous in anonymous {
             let calls = (0..<100).map { _ in anonymous.call("/grpc.health.v1.Health/Watch", []) }
@@ -193,7 +196,11 @@ struct HostileTests {
         }
         // It reads no answer yet.
         let client = try HTTP2Probe(server.address, settings: [0, 4, 0, 0, 0, 0])
-        _ = client.send("/kv.Kv/Get", GetRequest(key: Array("big700000".utf8)).encoded())
+        _ = client.send(
+            "/kv.Kv/Get",
+            GetRequest(key: Array("big700000".utf8)).encoded(),
+            [("authorization", "Bearer right")]
+        )
         while let frame = client.receive(), frame.type != FrameType.headers {}
         client.ping()
         #expect(!client.isAtEnd)
@@ -202,14 +209,8 @@ struct HostileTests {
         withExtendedLifetime(anonymous) {}
     }
 
-    @Test func aRoutedCallHasAtMostTwentySeconds() throws {
-        let server = try GRPCTestServer()
-        let client = try HTTP2Probe(server.address)
-        #expect(client.answer(to: client.send("/kv.Kv/Delete", [], [("grpc-timeout", "1H")])).value == "20000 ms")
-    }
-
     @Test func aCallThatTricklesIsGivenUp() throws {
-        let server = try GRPCTestServer { ($0.patienceMilliseconds, $0.leastBytesPerSecond) = (100, 1 << 20) }
+        let server = try GRPCTestServer { ($0.frameTimeoutMilliseconds, $0.leastBytesPerSecond) = (200, 1 << 20) }
         let client = try HTTP2Probe(server.address)
         let call = client.call("/kv.Kv/Get", GetRequest(key: .init(repeating: 1, count: 150)).encoded())
         client.send(Array(call.bytes.dropLast(150)))
@@ -220,34 +221,9 @@ struct HostileTests {
         #expect(client.answer(to: call.stream).headers["reset"] != nil)
     }
 
-    @Test func fewPagesAreAskedOfANodeAtOnce() async {
-        let (gate, counts) = (PageGate(), Counts())
-        await withTaskGroup(of: Void?.self) { group in
-            for _ in 0..<20 {
-                group.addTask {
-                    await gate.inTurn(at: "n1") {
-                        counts.most.max(counts.running.add(1, ordering: .relaxed).newValue, ordering: .relaxed)
-                        try? await Task.sleep(for: .milliseconds(2))
-                        await gate.inTurn(at: "n2") { _ = counts.ended.add(1, ordering: .relaxed) }
-                        counts.running.subtract(1, ordering: .relaxed)
-                    }
-                }
-            }
-        }
-        let (most, ended) = (counts.most.load(ordering: .relaxed), counts.ended.load(ordering: .relaxed))
-        #expect(most <= 2 && ended == 20)
-    }
-
-    private final class Counts: Sendable {
-        let running = Atomic(0)
-        let most = Atomic(0)
-        let ended = Atomic(0)
-    }
-
     @Test func whoStandsStillIsGivenUp() throws {
-        let server = try GRPCTestServer { $0.patienceMilliseconds = 50 }
+        let server = try GRPCTestServer { ($0.frameTimeoutMilliseconds, $0.prefaceTimeoutMilliseconds) = (100, 500) }
         let silent = try HTTP2Probe(server.address, settings: nil)
-        #expect(silent.receive()?.type == FrameType.settings)
         while silent.receive() != nil {}
         #expect(silent.isAtEnd)
         let (idle, half) = (try HTTP2Probe(server.address), try HTTP2Probe(server.address))

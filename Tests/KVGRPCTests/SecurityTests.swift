@@ -1,12 +1,12 @@
 import Glibc
 import KVSecurity
-import KVServer
 import KVWire
 import Synchronization
 import TestCertificates
 import Testing
 
 @testable import KVGRPC
+@testable import KVServer
 
 struct SecurityTests {
     private static let certificates = Result { try TestCertificates(["n1@127.0.0.1"]) }
@@ -46,9 +46,9 @@ struct SecurityTests {
         let files = TLSFiles(certificate: certificates.certificate("n1"), key: certificates.key("n1"))
         let credentials = try TLSCredentials(files, role: .server(needsCertificate: false))
         return try GRPCTestServer {
-            $0.listener.credentials = credentials
-            $0.listener.acceptsPlain = acceptsPlain
-            $0.patienceMilliseconds = 100
+            $0.listeners[0].credentials = credentials
+            $0.listeners[0].acceptsPlain = acceptsPlain
+            $0.prefaceTimeoutMilliseconds = 500
         }
     }
 
@@ -65,36 +65,12 @@ struct SecurityTests {
         let files = TLSFiles(certificate: certificates.certificate("n1"), key: certificates.key("n1"))
         let credentials = try TLSCredentials(files, role: .server(needsCertificate: false))
         let server = try GRPCTestServer {
-            ($0.listener.credentials, $0.maxConnections, $0.threadCount) = (credentials, 1, 1)
+            ($0.listeners[0].credentials, $0.maxConnections, $0.threadCount) = (credentials, 1, 1)
         }
-        let clients = try (0..<2).map { _ in
-            let client = try HTTP2Probe(server.address)
-            #expect(client.answer(to: client.send("/grpc.health.v1.Health/Check", [])).messages == [[8, 1]])
-            return client
-        }
-        while clients[0].receive() != nil {}
-        #expect(clients[0].isAtEnd)
-    }
-
-    /// Nothing is booked for a client after its TLS has failed, so its calls must not go on.
-    @Test func aDismissedClientKeepsNoCalls() {
-        let http2 = HTTP2Connection(number: 2, limits: .init(maxPayloadBytes: 1000))
-        let workspace = TLSWorkspace(budgetBytes: 0, loopCount: 1)
-        let client = Client(socket: -1, http2: http2, tls: nil, workspace: workspace, acceptedAt: 0)
-        let fields = HTTP2Probe.block(HTTP2Probe.callFields("/kv.Kv/Get"))
-        let frames = [
-            HTTP2Probe.Frame(type: HTTP2Probe.FrameType.settings),
-            HTTP2Probe.Frame(
-                type: HTTP2Probe.FrameType.headers,
-                flags: HTTP2Probe.endHeaders,
-                stream: 1,
-                payload: fields
-            ),
-        ]
-        let bytes = Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + frames.flatMap(\.bytes)
-        #expect(bytes.withUnsafeBytes(http2.receive) && http2.calls.count == 1)
-        client.dismiss(saying: UnsafeRawBufferPointer(start: nil, count: 0))
-        #expect(http2.calls.isEmpty)
+        let client = try HTTP2Probe(server.address)
+        #expect(client.answer(to: client.send("/grpc.health.v1.Health/Check", [])).messages == [[8, 1]])
+        while client.receive() != nil {}
+        #expect(client.isAtEnd)
     }
 
     @Test func aPortCanTakeBoth() throws {
@@ -114,38 +90,38 @@ struct SecurityTests {
         #expect(try server.get("here").status == "3")
     }
 
-    @Test func aClientWithARevokedTokenMakesRoom() throws {
-        let server = try GRPCTestServer(isGuarded: true) {
-            ($0.maxConnections, $0.threadCount, $0.patienceMilliseconds) = (1, 4, 500)
-        }
-        func client(_ token: String) throws -> HTTP2Probe {
-            let client = try HTTP2Probe(server.address)
-            let stream = client.send("/kv.Kv/Get", Self.get, [("authorization", "Bearer \(token)")])
-            #expect(client.answer(to: stream).status == "0")
-            return client
-        }
-        let revoked = try client("once")
-        revoked.ping()
-        for _ in 0..<30_000 where server.server.gauges.anonymousCount.load(ordering: .relaxed) == 0 { usleep(1000) }
-        let honest = try client("right")
-        while revoked.receive() != nil {}
-        #expect(revoked.isAtEnd)
-        withExtendedLifetime(honest) {}
+    private func status(_ client: HTTP2Probe, _ token: String) -> String? {
+        client.answer(to: client.send("/kv.Kv/Get", Self.get, [("authorization", "Bearer \(token)")])).status
     }
 
-    /// At the limit of all clients, and at that of the anonymous ones.
-    @Test(arguments: [(2, 512), (100, 1)]) func clientsWithoutATokenMakeRoom(all: Int, least: Int) throws {
+    @Test func aClientWithARevokedTokenMakesRoom() throws {
+        let server = try GRPCTestServer(isGuarded: true) { ($0.maxConnections, $0.trialMilliseconds) = (1, 500) }
+        let revoked = try HTTP2Probe(server.address)
+        #expect(status(revoked, "once") == "0")
+        server.shared.accessRevision.add(1, ordering: .relaxed)
+        while revoked.receive() != nil {}
+        #expect(revoked.isAtEnd && eventually { server.server.connectionCount == 0 })
+        #expect(status(try HTTP2Probe(server.address), "right") == "0")
+    }
+
+    @Test func clientsWithoutATokenMakeRoom() throws {
+        let server = try GRPCTestServer(isGuarded: true) { ($0.maxConnections, $0.reservedConnections) = (8, 6) }
+        let (first, anonymous) = (try HTTP2Probe(server.address), try HTTP2Probe(server.address))
+        #expect(status(first, "right") == "0" && status(anonymous, "wrong") == "16")
+        let second = try HTTP2Probe(server.address)
+        #expect(status(second, "right") == "0" && status(first, "right") == "0")
+        // The reserved places are not for clients.
+        #expect(status(try HTTP2Probe(server.address), "right") == nil)
+        while anonymous.receive() != nil {}
+        #expect(anonymous.isAtEnd && status(second, "right") == "0")
+    }
+
+    @Test func clientsWithoutATokenStayAsFarAsTheMemoryGoes() throws {
         let server = try GRPCTestServer(isGuarded: true) {
-            ($0.maxConnections, $0.leastAnonymous, $0.budgetBytes, $0.threadCount) = (all, least, 100_000, 1)
+            ($0.memoryBudgetBytes, $0.prefaceTimeoutMilliseconds, $0.threadCount) = (300 << 10, 500, 1)
         }
-        func status(_ client: HTTP2Probe, _ token: String) -> String? {
-            client.answer(to: client.send("/kv.Kv/Get", Self.get, [("authorization", "Bearer \(token)")])).status
-        }
-        let first = try HTTP2Probe(server.address)
-        #expect(status(first, "right") == "0")
-        let anonymous = try HTTP2Probe(server.address)
-        #expect(status(anonymous, "wrong") == "16")
-        #expect(status(try HTTP2Probe(server.address), "right") == "0" && status(first, "right") == "0")
-        #expect(status(anonymous, "wrong") == nil)
+        let clients = try (0..<5).map { _ in try HTTP2Probe(server.address) }
+        #expect(eventually { server.server.connectionCount == 2 && server.heldBytes > 0 })
+        #expect(clients.count { status($0, "right") == "0" } == 2)
     }
 }

@@ -18,9 +18,6 @@ extension ConnectionOptions {
 
     /// R1: an address may lead to a stranger.
     private static func check(_ hello: Hello, of name: String, cluster: String) throws(RPCError) {
-        if hello.cluster.isEmpty {
-            throw RPCError(.unavailable, "\(name) is too old; \(Admission.howToUpgrade)", reason: .stranger)
-        }
         if hello.cluster != cluster {
             throw RPCError(
                 .unavailable,

@@ -1,4 +1,5 @@
 import KVCore
+import KVGRPC
 import KVLog
 import KVRegistry
 import KVService
@@ -29,7 +30,6 @@ final class NodeServer: Service {
         var limits: Limits
         /// 0 = no limit.
         var maxRecordBytes: Int
-        /// These two are for each port.
         var maxConnectionBytes: Int
         var maxConnections: Int
         var leastBytesPerSecond: Int
@@ -37,7 +37,7 @@ final class NodeServer: Service {
         var copyOptions: Node.CopyOptions
         var dataDirectory: String?
         var isDurableByDefault = false
-        var ablations: Set<Ablation> = []
+        var ablations: Ablations = []
     }
 
     private static let eventLoopGroup = MultiThreadedEventLoopGroup.singleton
@@ -45,7 +45,7 @@ final class NodeServer: Service {
     private static let tickMilliseconds = 50
     /// How often the registry is read for no other reason than to know whether it works.
     private static let registryMilliseconds = 5000
-    /// How long clients have, after GOAWAY, to take their last answers.
+    /// How long clients have, after GOAWAY and after the last late answer, to take their answers.
     private static let farewellMilliseconds = 500
 
     private let configuration: Configuration
@@ -55,8 +55,6 @@ final class NodeServer: Service {
     private let surroundings: ServerSurroundings
     private let node: Node
     private let server: EpollServer
-    /// Nil = the node has no gRPC port.
-    private let grpc: GRPCPort?
     private let data: DataDirectory?
     private let security: SecurityFollower
     private let file: Mutex<ShardMapFile>
@@ -168,9 +166,6 @@ final class NodeServer: Service {
         node.setMapError(mapError)
         server = Self.makeServer(configuration, at: address, logger, node, surroundings.dialer)
         try Self.listen(server, configuration, membership, logger)
-        grpc = try configuration.grpcListen.map { address throws(RegistryError) in
-            try GRPCPort(address, node, inForce, peerOptions, configuration, logger)
-        }
         let incarnation = try await membership.register(at: address, disk: data?.found.disk)
         if let reason = data?.begin(incarnation: incarnation) {
             throw RegistryError(.unusable, "\(configuration.node) can't write to its data directory: \(reason)")
@@ -212,6 +207,11 @@ final class NodeServer: Service {
             threadCount: configuration.threadCount,
             limits: configuration.limits
         )
+        if let address = configuration.grpcListen {
+            var listener = configuration.security.bestListener(at: address)
+            listener.translator = GRPCPort()
+            serverConfiguration.listeners.append(listener)
+        }
         serverConfiguration.maxWaitMilliseconds = UInt64(configuration.maxWait / .milliseconds(1))
         serverConfiguration.memoryBudgetBytes = configuration.maxConnectionBytes
         serverConfiguration.maxConnections = configuration.maxConnections
@@ -233,11 +233,13 @@ final class NodeServer: Service {
         _ logger: Logger
     ) throws(RegistryError) {
         do throws(ServerError) {
-            let bound = try server.start()
+            var bound = try server.start()
+            let grpc = configuration.grpcListen.map { _ in bound.removeLast() }
             logger.info(
                 "listening on \(bound.map(\.description).joined(separator: " and "))",
                 metadata: ["shardmap": "\(configuration.shardMapPath)", "registry": "\(membership.registry.location)"]
             )
+            if let grpc { logger.info("serving gRPC on \(grpc)") }
         } catch {
             let advice = error.cause == .notPermitted ? ": \(configuration.security.advice)" : ""
             throw RegistryError(.unusable, "\(configuration.node) cannot listen: \(error)\(advice)")
@@ -285,7 +287,6 @@ final class NodeServer: Service {
             await drain()
             group.cancelAll()
         }
-        await grpc?.shutDown()
         server.shutDown()
         data?.close(logger)
         logger.info("ended")
@@ -294,7 +295,6 @@ final class NodeServer: Service {
     private func take(_ snapshot: RegistrySnapshot) {
         node.registryChanged(snapshot.entries)
         surroundings.update(node.addresses)
-        grpc?.follow(node)
     }
 
     private func followSecurity() {
@@ -333,17 +333,22 @@ final class NodeServer: Service {
         // A map that was changed just now may give the node's shards to others.
         await followFile()
         if let snapshot = try? await membership.registry.read() { take(snapshot) }
-        grpc?.stopServing()
+        server.setServing(false)
         node.beginDraining()
         let deadline = ContinuousClock.now + configuration.drainTimeout
         while node.isHandoverPending, ContinuousClock.now < deadline { await Self.pause(10) }
         if node.isHandoverPending {
             logger.warning("the drain time-out ended before other nodes had all shards: --drain-timeout")
         }
-        grpc?.beginDraining()
         server.beginDraining()
-        let farewell = ContinuousClock.now + .milliseconds(Self.farewellMilliseconds)
-        while server.connectionCount > 0, ContinuousClock.now < farewell { await Self.pause(10) }
+        let last = ContinuousClock.now + configuration.drainTimeout
+        var farewell = ContinuousClock.now + .milliseconds(Self.farewellMilliseconds)
+        while server.connectionCount > 0, ContinuousClock.now < farewell {
+            await Self.pause(10)
+            if server.owesAnswers && ContinuousClock.now < last {
+                farewell = ContinuousClock.now + .milliseconds(Self.farewellMilliseconds)
+            }
+        }
     }
 
     // MARK: The shard map's file

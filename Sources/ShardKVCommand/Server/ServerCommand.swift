@@ -114,8 +114,12 @@ struct ServerCommand: AsyncParsableCommand {
     @OptionGroup(title: "Security") var security: ServerSecurityOptions
     @OptionGroup(title: "Security") var secret: ClusterSecretOption
 
-    @Option(help: .hidden)
-    var unsafeOff: [Ablation] = []
+    #if ABLATIONS
+        @Option(help: .hidden)
+        var unsafeOff: [Ablation] = []
+    #else
+        private var unsafeOff: [Ablation] { [] }
+    #endif
 
     @Option(help: "trace, debug, info, notice, warning, error or critical.")
     var logLevel = Logger.Level.info
@@ -163,14 +167,14 @@ struct ServerCommand: AsyncParsableCommand {
                 maxWait: maxWait,
                 limits: limits,
                 maxRecordBytes: maxMemory.bytes == 0 ? 0 : maxMemory.bytes - connectionBytes,
-                maxConnectionBytes: connectionBytes / portCount,
-                maxConnections: maxConnections ?? OpenFileLimit.maxConnections / portCount,
+                maxConnectionBytes: connectionBytes,
+                maxConnections: maxConnections ?? OpenFileLimit.maxConnections,
                 leastBytesPerSecond: minClientRate.bytes,
                 drainTimeout: drainTimeout,
                 copyOptions: copyOptions,
                 dataDirectory: dataDir,
                 isDurableByDefault: durability == .durable,
-                ablations: Set(unsafeOff)
+                ablations: Ablations(unsafeOff)
             ),
             logger: logger
         )
@@ -203,13 +207,10 @@ struct ServerCommand: AsyncParsableCommand {
 extension ServerCommand {
     private var limits: Limits { Limits(maxKeyBytes: maxKeyBytes.bytes, maxValueBytes: maxValueBytes.bytes) }
 
-    /// The gRPC port gets half of the open files, and half of the memory for connections.
-    private var portCount: Int { grpcListen == nil ? 1 : 2 }
-
     private var connectionBytes: Int {
         if let maxConnectionMemory { return maxConnectionMemory.bytes }
         if maxMemory.bytes == 0 { return ServerConfiguration.defaultMemoryBudgetBytes }
-        return min(max(maxMemory.bytes / 8, portCount * limits.maxPayloadBytes), maxMemory.bytes / 2)
+        return min(max(maxMemory.bytes / 8, limits.maxPayloadBytes), maxMemory.bytes / 2)
     }
 
     private var copyOptions: Node.CopyOptions {
@@ -219,6 +220,8 @@ extension ServerCommand {
     }
 }
 
-extension Ablation: ExpressibleByArgument {}
+#if ABLATIONS
+    extension Ablation: ExpressibleByArgument {}
+#endif
 
 extension Logger.Level: @retroactive ExpressibleByArgument {}

@@ -48,7 +48,7 @@ private final class SlowHandler: RequestHandler {
     }
 
     private let log: Log
-    private let writer = ResponseWriter()
+    private let writer = ResponseFrames()
 
     init(_ log: Log) { self.log = log }
 

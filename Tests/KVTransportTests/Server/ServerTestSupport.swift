@@ -10,8 +10,7 @@ import Testing
 /// Answers a Get with its key as the value, or, where the key is `big` and a number, with so many bytes; a Set with
 /// nothing; a Delete when it is told to. Takes anybody for a member who asks to be one.
 final class EchoHandler: RequestHandler {
-    private let decoder = RequestDecoder()
-    private let writer = ResponseWriter()
+    private let writer = ResponseFrames()
     private let counters: Counters
     private let answers: (any LateAnswers)?
     private(set) var lateCount = 0
@@ -80,14 +79,13 @@ final class EchoHandler: RequestHandler {
         outputLimit: Int,
         output: OutputBuffer
     ) -> Int {
-        decoder.reset(firstPayloadBytes: requests[0].payload.count)
         var answered = 0
         lateBytes = 0
         for request in requests {
             if answered > 0 && output.count + lateBytes >= outputLimit { break }
-            if request.method == .set, decoder.set(request.payload) != nil {
+            if request.method == .set, (try? SetRequest(decoding: request.payload)) != nil {
                 writer.mutation(request.requestID, to: output)
-            } else if request.method == .get, let get = decoder.get(request.payload) {
+            } else if request.method == .get, let get = try? GetRequest(decoding: request.payload) {
                 let key = String(decoding: get.key, as: UTF8.self)
                 while key == "hold" && counters.isHeld.load(ordering: .relaxed) {
                     counters.isHolding.store(true, ordering: .relaxed)
@@ -95,9 +93,9 @@ final class EchoHandler: RequestHandler {
                 }
                 if key.hasPrefix("big"), let count = Int(key.dropFirst(3)) {
                     let value = [UInt8](repeating: UInt8(truncatingIfNeeded: request.requestID), count: count)
-                    value.withUnsafeBytes { writer.get(request.requestID, value: $0, to: output) }
+                    value.withUnsafeBytes { writer.get(request.requestID, value: $0, wasFound: true, to: output) }
                 } else {
-                    writer.get(request.requestID, value: get.key, to: output)
+                    writer.response(request.requestID, GetResponse(value: get.key, wasFound: true), to: output)
                 }
             } else if request.method == .delete, let answers {
                 lateCount += 1
@@ -114,8 +112,6 @@ final class EchoHandler: RequestHandler {
             } else if request.method == .authenticate {
                 authenticated.insert(request.connection)
                 writer.mutation(request.requestID, to: output)
-            } else if decoder.isFull && answered > 0 {
-                break
             } else {
                 writer.error(request.requestID, RPCError(.invalidArgument, "malformed"), to: output)
             }
@@ -146,7 +142,7 @@ final class EchoHandler: RequestHandler {
 /// Answers what may take long in a number of steps, its payload's first byte.
 final class SteppedAnswer: LongAnswer {
     private let requestID: UInt32
-    private let writer = ResponseWriter()
+    private let writer = ResponseFrames()
     private var stepsLeft: Int
     private let counters: EchoHandler.Counters
 

@@ -1,0 +1,15 @@
+package import KVServer
+package import KVWire
+
+/// Standard gRPC over HTTP/2. Its requests are routed: any node answers them for the whole cluster.
+package struct GRPCPort: Port {
+    package init() {}
+
+    package func makeSession(
+        connection: UInt64,
+        callGuard: (any CallGuard)?,
+        configuration: ServerConfiguration
+    ) -> any PortSession {
+        HTTP2Connection(number: connection, limits: .init(configuration), callGuard: callGuard)
+    }
+}

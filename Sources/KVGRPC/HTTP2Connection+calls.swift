@@ -1,0 +1,93 @@
+internal import KVServer
+internal import KVWire
+
+/// Calls become requests for the handler, and its RESPONSE frames end them.
+extension HTTP2Connection {
+    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: UInt64) -> Int {
+        var count = 0
+        while count < requests.count && count < ready.count && outputBytes < limits.outputBytes {
+            let call = ready[count]
+            judgeAgain(call, now: now)
+            if let request = request(of: call, now: now) {
+                requests.initializeElement(at: count, to: request)
+                count += 1
+            } else if count > 0 {
+                break
+            } else {
+                ready.removeFirst().isReady = false
+                answer(call)
+            }
+        }
+        return count
+    }
+
+    func removeRequests(_ count: Int) {
+        for call in ready[..<count] {
+            call.isReady = false
+            consume(call, call.input.count)
+        }
+        ready.removeFirst(count)
+    }
+
+    func deliver(_ frames: UnsafeRawBufferPointer) {
+        var rest = frames
+        while case .frame(let header, let payload) = FrameParser.next(rest, maxPayloadBytes: .max) {
+            rest = UnsafeRawBufferPointer(rebasing: rest[(FrameHeader.byteCount + payload.count)...])
+            guard let call = calls[Int32(bitPattern: header.requestID)] else { continue }
+            guard header.code != 0 else {
+                respond(call, payload, isLast: true)
+                continue
+            }
+            var error = RPCError(header: header, payload: payload)
+            // The caller knows no nodes. To it, a shard that is nowhere now is one that is not ready.
+            if error.reason == .notHosted || error.reason == .wrongView {
+                (error.code, error.reason) = (.unavailable, .notReady)
+            }
+            fail(call, error)
+        }
+    }
+
+    /// Nil = the call is not for the handler.
+    private func request(of call: Call, now: UInt64) -> RequestFrame? {
+        guard case .store(let method) = call.endpoint, call.ending == nil, call.deadline > now,
+            !call.isNextMessageCompressed, let message = call.onlyMessage
+        else { return nil }
+        var request = RequestFrame(
+            method: method,
+            requestID: UInt32(bitPattern: call.stream),
+            timeoutMilliseconds: UInt32(clamping: call.deadline - now),
+            payload: message,
+            connection: number
+        )
+        request.isRouted = true
+        return request
+    }
+
+    /// Answers a call that is not for the handler.
+    private func answer(_ call: Call) {
+        guard call.ending == nil, let endpoint = call.endpoint else { return }
+        if endpoint == .reflection { return reflect(call) }
+        if call.isNextMessageCompressed {
+            return fail(call, RPCError(.unimplemented, "compressed messages are not supported: turn compression off"))
+        }
+        guard let message = call.onlyMessage else {
+            return fail(call, RPCError(.invalidArgument, "the request is not one whole message"))
+        }
+        if case .store = endpoint {
+            fail(call, RPCError(.deadlineExceeded, "the deadline passed before the call was executed"))
+        } else {
+            answerHealth(message, call)
+        }
+    }
+
+    /// Answers the questions that have arrived whole.
+    private func reflect(_ call: Call) {
+        while let message = call.nextMessage {
+            guard outputBytes < limits.outputBytes else { return makeReady(call) }
+            let answer = Reflection.answer(message)
+            consume(call, Call.prefixBytes + message.count)
+            answer.withUnsafeBytes { respond(call, $0, isLast: false) }
+        }
+        if call.isRequestComplete { end(call) }
+    }
+}

@@ -1,0 +1,35 @@
+internal import CGRPCProto
+internal import KVWire
+
+/// `grpc.health.v1.Health`: whether this node wants calls.
+extension HTTP2Connection {
+    /// Answers a Check, or tells a Watch the state now.
+    func answerHealth(_ request: UnsafeRawBufferPointer, _ call: Call) {
+        let service = unpack(request, by: grpc__health__v1__health_check_request__unpack) {
+            String(cString: $0.service)
+        }
+        guard let service else { return fail(call, RPCError(.invalidArgument, "the request is no HealthCheckRequest")) }
+        let isKnown = service.isEmpty || Endpoint.services.contains(service)
+        let isCheck = call.endpoint == .healthCheck
+        if isCheck && !isKnown { return fail(call, RPCError(.notFound, "this server has no such service")) }
+        call.isWatching = isKnown
+        tellHealth(to: call, isLast: isCheck || isDraining)
+    }
+
+    func setServing(_ isServing: Bool) {
+        guard exchange(&self.isServing, with: isServing) != isServing else { return }
+        for call in calls.values where call.isWatching { tellHealth(to: call, isLast: false) }
+    }
+
+    private func tellHealth(to call: Call, isLast: Bool) {
+        let builder = MessageBuilder()
+        let response = builder.make(grpc__health__v1__health_check_response__init)
+        response.pointee.status =
+            !call.isWatching
+            ? GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVICE_UNKNOWN
+            : isServing
+                ? GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING
+                : GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__NOT_SERVING
+        builder.pack(response).withUnsafeBytes { respond(call, $0, isLast: isLast) }
+    }
+}

@@ -1,0 +1,58 @@
+package import KVWire
+
+/// A protocol other than ShardKV's own. It only translates: the loop does the accepting, TLS, limits, shedding and
+/// draining, and the handler executes the requests.
+package protocol Port: Sendable {
+    /// For a new connection, on the thread of its loop.
+    /// - Parameters:
+    ///   - connection: its number.
+    ///   - callGuard: nil = every call is allowed.
+    func makeSession(connection: UInt64, callGuard: (any CallGuard)?, configuration: ServerConfiguration)
+        -> any PortSession
+}
+
+/// One connection of a `Port`, without I/O: bytes in → requests out, RESPONSE frames in → bytes out. Times are those of
+/// the steady clock, in milliseconds.
+package protocol PortSession: AnyObject {
+    /// Takes all bytes that have arrived.
+    func receive(_ bytes: UnsafeRawBufferPointer, now: UInt64)
+
+    /// Shows the next requests for the handler, and answers those before them that need no handler. It shows none
+    /// while it holds many answers that the client does not take.
+    /// - Returns: how many are in `requests`. They hold until the next call of any other function.
+    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: UInt64) -> Int
+    /// The handler has taken the first of these requests.
+    func removeRequests(_ count: Int)
+    /// Takes whole RESPONSE frames. Their callers may have left.
+    func deliver(_ frames: UnsafeRawBufferPointer)
+
+    /// Appends what it has for the client, until `output` holds `limit` bytes or more. It has nothing before
+    /// the client's first bytes.
+    /// - Returns: whether it has more to write, or more requests to show.
+    func write(to output: OutputBuffer, limit: Int) -> Bool
+
+    /// The memory of its calls.
+    var heldBytes: Int { get }
+    /// The client has shown that it speaks the protocol.
+    var isEstablished: Bool { get }
+    /// The server wants TLS or a token, and would allow no call of this client so far.
+    var isAnonymous: Bool { get }
+    /// The connection is to be closed once the output is sent.
+    var isOver: Bool { get }
+
+    /// The client has proved a certificate with these DNS names.
+    func identified(names: [String])
+    /// The client speaks no TLS at a port that requires it.
+    func noteMissingTLS()
+    /// The list of tokens has changed.
+    func reviewAccess()
+    /// Whether the node wants calls, for those who ask for its health.
+    func setServing(_ isServing: Bool)
+    /// Ends calls whose bytes move too slowly.
+    /// - Returns: when it wants to look again.
+    func endStalledCalls(now: UInt64) -> UInt64
+    /// Takes no more calls, and tells the client to make them elsewhere. Those under way go on.
+    func beginDraining()
+    /// Tells the client that the connection ends at once.
+    func abort()
+}
