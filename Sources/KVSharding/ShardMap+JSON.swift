@@ -18,6 +18,7 @@ extension ShardMap {
     package init(
         epoch: UInt64? = nil,
         numShards: Int,
+        minMembers: Int? = nil,
         nodes: [String: NodeAddress],
         members: [Int: [String]]
     ) throws(ShardMapError) {
@@ -39,6 +40,7 @@ extension ShardMap {
             JSONValue.Member(name: "shards", value: .object(shards)),
         ]
         if let epoch { top.append(JSONValue.Member(name: "epoch", value: .number("\(epoch)"))) }
+        if let minMembers { top.append(JSONValue.Member(name: "minMembers", value: .number("\(minMembers)"))) }
         self = try ShardMapReader.read(.object(top))
     }
 
@@ -48,6 +50,7 @@ extension ShardMap {
         var top: [String] = []
         if let epoch { top.append("  \"epoch\": \(epoch)") }
         top.append("  \"numShards\": \(numShards)")
+        if let minMembers { top.append("  \"minMembers\": \(minMembers)") }
         let nodes = nodes.sorted { NaturalOrder.precedes($0.key, $1.key) }.map { name, address in
             "    \(JSONText.quoted(name)): { \"address\": \(JSONText.quoted(address.host)), \"port\": \(address.port) }"
         }
@@ -69,6 +72,7 @@ extension ShardMap {
         let content = ShardMap(
             checkedEpoch: nil,
             numShards: numShards,
+            minMembers: minMembers,
             nodes: nodes,
             membersByShard: shards.map(members),
             unnamedShards: []

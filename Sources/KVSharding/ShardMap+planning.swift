@@ -71,7 +71,9 @@ extension ShardMap {
         let members = Dictionary(uniqueKeysWithValues: shards.map { ($0, self.members(of: $0)) })
         let epoch = later.epoch.map { $0 + 1 }
         // What is valid stays so with another number.
-        return (try? ShardMap(epoch: epoch, numShards: numShards, nodes: nodes, members: members)) ?? self
+        return
+            (try? ShardMap(epoch: epoch, numShards: numShards, minMembers: minMembers, nodes: nodes, members: members))
+            ?? self
     }
 
     /// How many shards each node has.
@@ -100,6 +102,7 @@ extension ShardMap {
         try ShardMap(
             epoch: epoch.map { $0 + 1 },
             numShards: numShards,
+            minMembers: minMembers,
             nodes: nodes,
             members: Dictionary(uniqueKeysWithValues: zip(shards, members))
         )

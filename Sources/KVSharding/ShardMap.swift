@@ -10,6 +10,8 @@ package struct ShardMap: Sendable, Equatable {
     /// The number that the file gives itself, which orders it among other maps.
     package let epoch: UInt64?
     package let numShards: Int
+    /// The members that a shard needs to take writes; nil = the default of `minMembers(of:)`.
+    package let minMembers: Int?
     package let nodes: [String: NodeAddress]
     /// Those that the file leaves out. They have no node, as those with an empty list.
     package let unnamedShards: [Int]
@@ -19,12 +21,14 @@ package struct ShardMap: Sendable, Equatable {
     init(
         checkedEpoch epoch: UInt64?,
         numShards: Int,
+        minMembers: Int?,
         nodes: [String: NodeAddress],
         membersByShard: [[String]],
         unnamedShards: [Int]
     ) {
         self.epoch = epoch
         self.numShards = numShards
+        self.minMembers = minMembers
         self.nodes = nodes
         self.membersByShard = membersByShard
         self.unnamedShards = unnamedShards
@@ -33,6 +37,12 @@ package struct ShardMap: Sendable, Equatable {
     /// The names of the nodes that host a shard, in the file's order; empty = no node.
     package func members(of shard: Int) -> [String] {
         membersByShard[shard - 1]
+    }
+
+    /// The members that a shard needs to take writes: never more than it has nodes, and at least one.
+    package func minMembers(of shard: Int) -> Int {
+        let wanted = members(of: shard).count
+        return max(1, min(wanted, minMembers ?? (wanted >= 3 ? 2 : 1)))
     }
 
     /// The shards that a node hosts, ascending; none for a node that the map does not know.
@@ -51,13 +61,13 @@ package struct ShardMap: Sendable, Equatable {
 
     /// Equal in everything but the epoch.
     package func hasSameContent(as other: ShardMap) -> Bool {
-        numShards == other.numShards && nodes == other.nodes && membersByShard == other.membersByShard
+        nodes == other.nodes && hasSamePlacement(as: other)
     }
 
-    /// Every shard has the same nodes, wherever these are.
+    /// Every shard has the same nodes, wherever these are, and the same minimum of members.
     package func hasSamePlacement(as other: ShardMap) -> Bool {
         numShards == other.numShards && Set(nodes.keys) == Set(other.nodes.keys)
-            && membersByShard == other.membersByShard
+            && membersByShard == other.membersByShard && minMembers == other.minMembers
     }
 
     @inlinable

@@ -17,15 +17,17 @@ struct ShardMapReader {
 
     private mutating func map(_ document: JSONValue) -> ShardMap? {
         guard let members = object(document, at: "top level") else { return nil }
-        let top = fields(["epoch", "numShards", "nodes", "shards"], of: members, at: "")
+        let top = fields(["epoch", "numShards", "minMembers", "nodes", "shards"], of: members, at: "")
         let epoch = top["epoch"].map { integer($0, at: "epoch", in: 0...Int.max) }
         let numShards = integer(top["numShards"], at: "numShards", in: 1...ShardMap.maxShards)
+        let minMembers = top["minMembers"].flatMap { integer($0, at: "minMembers", in: 1...255) }
         let nodes = nodes(top["nodes"])
         let shards = shards(top["shards"], numShards: numShards, names: nodes?.names)
         guard let numShards, let nodes, let shards else { return nil }
         return ShardMap(
             checkedEpoch: epoch?.map { UInt64($0) },
             numShards: numShards,
+            minMembers: minMembers,
             nodes: nodes.addresses,
             membersByShard: shards.members,
             unnamedShards: shards.unnamed

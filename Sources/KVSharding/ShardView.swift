@@ -55,6 +55,8 @@ package struct ShardView: Sendable, Hashable {
     /// The number of the last view that followed the loss of all members' memory, with or without disks, or a time in
     /// which the shard had no nodes; 0 = there was none.
     package var memorySince: UInt64
+    /// With fewer members than this the shard takes no writes.
+    package var minMembers = 1
 
     /// The number of a shard's first view: the seconds since 2026, so that a new cluster's versions are above an older
     /// one's. A clock that is far ahead still leaves half of the numbers.
@@ -80,6 +82,7 @@ package struct ShardView: Sendable, Hashable {
     }
 
     package var replicas: [Replica] { members + joining }
+    package var hasTooFewMembers: Bool { !members.isEmpty && members.count < minMembers }
     package var primary: Replica? { members.first }
 
     package func member(_ node: String) -> Replica? { members.first { $0.node == node } }
@@ -96,7 +99,7 @@ package struct ShardView: Sendable, Hashable {
 
 extension ShardView {
     /// `{"view": 7, "began": 2, "members": [["n1", 12, 4711, 2]], "joining": []}`: a replica's node, incarnation,
-    /// process, first view. `recovering` and `memorySince` follow where the view has them.
+    /// process, first view. The other fields follow where the view has them.
     package var json: [UInt8] {
         func list(_ replicas: [Replica]) -> String {
             replicas.map { "[\(JSONText.quoted($0.node)), \($0.incarnation), \($0.process), \($0.joined)]" }
@@ -110,6 +113,7 @@ extension ShardView {
             text += ", \"olderDisks\": \(names(loss.disks))"
         }
         if !recovering.isEmpty { text += ", \"recovering\": [\(list(recovering))]" }
+        if minMembers > 1 { text += ", \"minMembers\": \(minMembers)" }
         if memorySince > 0 { text += ", \"memorySince\": \(memorySince)" }
         return Array((text + "}").utf8)
     }
@@ -123,6 +127,8 @@ extension ShardView {
         let recovering = document["recovering"] == nil ? [] : Self.replicas(document["recovering"])
         guard let recovering else { return nil }
         self.init(number: number, members: members, joining: joining, recovering: recovering, began: began)
+        guard Set(replicas.map(\.node)).count == replicas.count else { return nil }
+        minMembers = Int(clamping: document.number("minMembers") ?? 1)
         memorySince = document.number("memorySince") ?? 0
         loss = document.number("lostAt").map {
             Loss(nodes: document.strings("lostBy"), disks: document.strings("olderDisks"), wallMilliseconds: $0)

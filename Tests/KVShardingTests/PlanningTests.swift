@@ -50,4 +50,19 @@ import Testing
         #expect(throws: ShardMapError.self) { try one.replacing("n1", by: "n2", at: one.nodes["n1"]!) }
         #expect(throws: ShardMapError.self) { try one.dropping("n1") }
     }
+
+    @Test func theMinimumOfMembersFollowsTheListsAndOutlastsAChange() throws {
+        let nodes = try map(nodes: 3, shards: 1, replicas: 1).nodes
+        let members = [1: ["n1"], 2: ["n1", "n2"], 3: ["n1", "n2", "n3"]]
+        let usual = try ShardMap(numShards: 4, nodes: nodes, members: members)
+        #expect(usual.shards.map(usual.minMembers) == [1, 1, 2, 1])
+        let strict = try ShardMap(numShards: 4, minMembers: 3, nodes: nodes, members: members)
+        #expect(strict.shards.map(strict.minMembers) == [1, 2, 3, 1])
+        #expect(strict != usual && strict.fingerprint != usual.fingerprint)
+        #expect(try ShardMap(json: Array(strict.json().utf8)) == strict)
+        #expect(try strict.adding("n4", at: address).minMembers == 3 && strict.renumbered(after: usual) == strict)
+        #expect(throws: ShardMapError.self) {
+            try ShardMap(numShards: 4, minMembers: 0, nodes: nodes, members: members)
+        }
+    }
 }

@@ -96,4 +96,47 @@ import Testing
             #expect(problems.count == 1 && problems[0].hasPrefix("shard 1: began empty, since n1 and n2 lost"))
         }
     }
+
+    private func isRefused(_ cluster: SimulatedCluster) -> Bool {
+        let problems = cluster.processes["n1"]?.node.status(now: 0).problems ?? []
+        return cluster.set("key", "refused", on: "n1") != "done"
+            && problems.contains { $0.hasPrefix("shard 1: writes are refused, since they need 2 members, not 1") }
+    }
+
+    @Test func aShardOfThreeNodesNeedsTwoMembersForWrites() throws {
+        let cluster = SimulatedCluster(seed: 1, shardCount: 1)
+        let map = try makeMap([["n1", "n2", "n3"]])
+        cluster.publish(map)
+        cluster.start("n1")
+        cluster.run(milliseconds: 1000)
+        #expect(isRefused(cluster), "at the first start")
+        cluster.start("n2")
+        cluster.run(milliseconds: 1000)
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+
+        cluster.crash("n2")
+        cluster.run(milliseconds: 2000)
+        #expect(isRefused(cluster) && cluster.get("key", on: "n1") == "value", "after a failure")
+
+        cluster.crash("n1")
+        cluster.start("n1")
+        cluster.run(milliseconds: 15_000)
+        #expect(isRefused(cluster), "after a loss")
+
+        cluster.publish(try ShardMap(numShards: 1, minMembers: 1, nodes: map.nodes, members: [1: ["n1", "n2", "n3"]]))
+        cluster.run(milliseconds: 200)
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+    }
+
+    @Test func aRaisedMinimumCountsOnceTheShardHasReachedIt() throws {
+        let (cluster, _) = try makeCluster([["n1"]], ["n1"])
+        cluster.publish(try makeMap([["n1", "n2", "n3"]]))
+        cluster.run(milliseconds: 1000)
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+        cluster.start("n2")
+        cluster.run(milliseconds: 1000)
+        cluster.crash("n2")
+        cluster.run(milliseconds: 2000)
+        #expect(isRefused(cluster))
+    }
 }

@@ -21,7 +21,21 @@ extension ReplicationCoordinator {
 
     func decide(_ replica: Replica) -> Decision {
         guard let map, incarnation > 0, !isReplaced else { return .stay }
-        let assigned = map.members(of: replica.shard)
+        let decision = decideReplicas(replica, assigned: map.members(of: replica.shard))
+        guard case .change(var next) = decision else { return decision }
+        next.minMembers = minMembers(of: next, replica)
+        return .change(next)
+    }
+
+    /// The map's minimum. A raised one counts once the shard has reached it, so that no planned change stops writes. A
+    /// shard that begins, or lost its memory, has it from the start.
+    private func minMembers(of next: ShardView, _ replica: Replica) -> Int {
+        let wanted = map?.minMembers(of: replica.shard) ?? 1
+        guard let view = replica.view, next.memorySince == view.memorySince else { return wanted }
+        return min(wanted, max(view.minMembers, view.members.count, next.members.count))
+    }
+
+    private func decideReplicas(_ replica: Replica, assigned: [String]) -> Decision {
         let wanted = isLeaving ? assigned.filter { $0 != node } : assigned
         guard let view = replica.view, !view.members.isEmpty else {
             guard wanted.contains(node) else { return .stay }
@@ -87,6 +101,7 @@ extension ReplicationCoordinator {
             next.number = replica.raiseAbove + 1
             return .change(next)
         }
+        if isPrimary(replica), minMembers(of: next, replica) != view.minMembers { return .change(next) }
         // Equal: a change whose outcome is unknown is taken back for certain.
         if next.hasSameReplicas(as: view) && !replica.isInDoubt { return waits ? .wait : .stay }
         return .change(next)

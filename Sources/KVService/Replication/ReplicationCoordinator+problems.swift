@@ -33,7 +33,7 @@ extension ReplicationCoordinator {
 
     /// The worst first.
     var problems: [String] {
-        var problems = waitingProblems
+        var problems = waitingProblems + minimumProblems
         if isReplaced { problems.append("another process runs as \(node): end one of the two") }
         let others = peers.filter { map?.nodes[$0.name] != nil }
         for peer in others where peer.isReported {
@@ -53,6 +53,22 @@ extension ReplicationCoordinator {
         }
         return shards.sorted { $0.value[0] < $1.value[0] }.map { names, numbers in
             "\(Self.list(numbers)): \(ClusterProblem.waiting(node, for: names))"
+        }
+    }
+
+    static func tooFewMembers(_ view: ShardView) -> String {
+        "writes are refused, since they need \(view.minMembers) members, not \(view.members.count)"
+    }
+
+    /// Only the primary speaks: another node may know an old view.
+    private var minimumProblems: [String] {
+        var shards: [String: [Int]] = [:]
+        for replica in replicas where isPrimary(replica) {
+            guard let view = replica.view, view.hasTooFewMembers else { continue }
+            shards[Self.tooFewMembers(view), default: []].append(replica.shard)
+        }
+        return shards.sorted { $0.value[0] < $1.value[0] }.map { text, numbers in
+            "\(Self.list(numbers)): \(text): start or replace the missing nodes, or lower minMembers in the shard map"
         }
     }
 

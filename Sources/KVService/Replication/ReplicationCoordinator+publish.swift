@@ -26,6 +26,7 @@ extension ReplicationCoordinator {
             streamStart: max(view.began, view.memorySince),
             isAfterLoss: view.memorySince > 0,
             isFirstMember: isPrimary(replica),
+            tooFewMembers: view.hasTooFewMembers ? "shard \(shard): \(Self.tooFewMembers(view))" : nil,
             others: others,
             withoutDisk: others.filter { !hasDisk($0) },
             withFailingDisk: others.filter { peers[peerIndex[$0]!].isDiskBehind },
@@ -65,6 +66,7 @@ extension ReplicationCoordinator {
             guard peers[index].grantingProcess == other.process || ablations.contains(.twins) else { return 0 }
             until = min(until, peers[index].grantUntil)
         }
+        precondition(until <= now + times.held, "R7: no grant counts from a time that is still to come")
         return until
     }
 
