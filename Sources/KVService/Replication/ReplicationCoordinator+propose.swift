@@ -18,6 +18,7 @@ extension ReplicationCoordinator {
                 waiting.insert(shard)
                 continue
             }
+            check(next, follows: replica)
             changes.append(RegistryChange(key: "shard/\(shard)", expected: replica.revision, value: next.json))
             proposed.append((shard, next))
             change(shard) { $0.isProposed = true }
@@ -32,6 +33,24 @@ extension ReplicationCoordinator {
         guard !changes.isEmpty else { return }
         isProposing = true
         actions.append(.replace(changes))
+    }
+
+    /// What holds for every view that this node proposes.
+    private func check(_ next: ShardView, follows replica: Replica) {
+        precondition(next.number > replica.view?.number ?? 0, "R2: views follow each other")
+        precondition(Set(next.replicas.map(\.node)).count == next.replicas.count, "a node has one replica of a shard")
+        guard let view = replica.view, !view.members.isEmpty, !next.members.isEmpty else { return }
+        if next.memorySince != view.memorySince {
+            return precondition(isLost(view, replica), "R10: a shard begins anew only if no member has its memory")
+        }
+        for member in next.members where !view.members.contains(member) {
+            precondition(member.node == node && replica.isComplete, "R9: a complete replica makes itself a member")
+        }
+        for member in view.members where member.node != node && !next.members.contains(member) {
+            let mayRead =
+                !ended.contains(member.process) && now < peers[peerIndex[member.node]!].grantedUntil(member.process)
+            precondition(!mayRead || ablations.contains(.wait), "R8: a member that has a grant is not dropped")
+        }
     }
 
     mutating func replaced(_ result: Result<[RegistryOutcome], RegistryError>) {
@@ -70,6 +89,7 @@ extension ReplicationCoordinator {
     mutating func setDropping(_ shard: Int, _ names: Set<String>) {
         for name in replicas[shard - 1].dropping.subtracting(names) where name != node {
             peers[peer(name)].dropCount -= 1
+            precondition(peers[peer(name)].dropCount >= 0, "each shard counts once")
         }
         for name in names.subtracting(replicas[shard - 1].dropping) where name != node {
             peers[peer(name)].dropCount += 1
