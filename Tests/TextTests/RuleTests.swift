@@ -6,11 +6,11 @@ struct RuleTests {
     @Test func eachRuleThatIsCitedExists() throws {
         let texts = try Repository.texts()
         let document = try #require(texts.first { $0.path == "docs/replication.md" })
-        let rules = Set(try Repository.matches(of: #"\*\*(R\d+)\. "#, in: document.text))
-        #expect(rules.count >= 13)
+        let rules = Set(try Repository.matches(of: #"\*\*([RS]\d+)\. "#, in: document.text))
+        #expect(rules.count >= 22)
         var citations = 0
         for (path, text) in texts {
-            for citation in try Repository.matches(of: #"\b(R\d+)\b"#, in: text) {
+            for citation in try Repository.matches(of: #"\b([RS]\d+)\b"#, in: text) {
                 citations += 1
                 #expect(rules.contains(citation), "\(path) cites \(citation)")
             }

@@ -34,7 +34,7 @@ struct Replica: Sendable {
     var joinAt: UInt64 = 0
     var joinPause: UInt64 = 0
 
-    // MARK: As the primary (R6)
+    // MARK: As the primary (S7)
 
     /// The view in which it became the primary.
     var primarySince: UInt64 = 0

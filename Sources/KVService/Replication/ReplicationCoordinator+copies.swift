@@ -1,7 +1,7 @@
 import KVSharding
 import KVWire
 
-/// Gets the records that a joining replica (R9) or a new primary (R6) lacks.
+/// Gets the records that a joining replica (R9) or a new primary (S7) lacks.
 extension ReplicationCoordinator {
     /// What was on the disk is of no use once others go on without it, and no copy can spare anything by it.
     mutating func forgetDiskIfPossible(_ shard: Int) {
@@ -63,7 +63,7 @@ extension ReplicationCoordinator {
         mark(shard)
     }
 
-    // MARK: A new primary (R6)
+    // MARK: A new primary (S7)
 
     mutating func gatherIfNeeded(_ shard: Int) {
         let replica = replicas[shard - 1]

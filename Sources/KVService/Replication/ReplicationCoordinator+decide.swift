@@ -89,7 +89,7 @@ extension ReplicationCoordinator {
         if replica.mayHandOver, let members = preferredOrder(replica) { next.members = members }
         if !wanted.contains(node), canLeave(next, wanted) {
             if next.members[0].node == node {
-                // R6: it hands over in one view and goes in the next.
+                // S7: it hands over in one view and goes in the next.
                 next.members.append(next.members.removeFirst())
             } else if replica.owesHandover {
                 waits = true

@@ -71,7 +71,7 @@ extension ReplicationCoordinator {
         }
         let isNowPrimary = isPrimary(replicas[shard - 1])
         change(shard) { [ablations] replica in
-            // R6: it decides nothing before it knows what the others have taken.
+            // S7: it decides nothing before it knows what the others have taken.
             if isNowPrimary && !wasPrimary {
                 replica.isReady = view.began == view.number && view.recovering.isEmpty || ablations.contains(.gather)
                 replica.primarySince = view.number

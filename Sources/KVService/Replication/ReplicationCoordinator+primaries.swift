@@ -1,6 +1,6 @@
 import KVSharding
 
-/// Spreads the primaries as the map lists them (R6): a write costs its primary most.
+/// Spreads the primaries as the map lists them (S7): a write costs its primary most.
 extension ReplicationCoordinator {
     /// Shards that a node hands over in the time of one heartbeat. Their writes wait for a moment.
     private static let handoversMax = 8
