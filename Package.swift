@@ -328,7 +328,7 @@ let package = Package(
         .testTarget(
             name: "IntegrationTests",
             dependencies: [
-                "ChildProcess", "KVCore", "KVSharding", "KVTransport", "KVWire", "ShardKV", "ShardKVCommand",
+                "ChildProcess", "KVCore", "KVWire", "ShardKV", "ShardKVCommand",
                 "TestCertificates",
             ],
             swiftSettings: settings

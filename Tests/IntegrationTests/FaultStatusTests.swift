@@ -1,4 +1,5 @@
 import Foundation
+import Synchronization
 import Testing
 
 extension ProcessTests {

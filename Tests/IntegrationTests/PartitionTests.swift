@@ -1,5 +1,6 @@
 import Foundation
 import KVWire
+import Synchronization
 import Testing
 
 extension ProcessTests {
