@@ -14,9 +14,6 @@ extension ClusterStatus {
             case .failure(let failure) where node.isRefusal: problems.append(failure.message.onOneLine)
             case .failure(let failure): problems += silence(of: node.name, failure.message.onOneLine)
             case .success(let status):
-                if status.cluster.isEmpty, isMixed {
-                    problems.insert("\(node.name) is too old; \(Admission.howToUpgrade)", at: 0)
-                }
                 if !status.mapError.isEmpty { problems.append("\(node.name): \(Self.refusal(status))") }
                 if let memory = Self.memoryProblem(node.name, status) { problems.append(memory) }
             }
@@ -33,8 +30,6 @@ extension ClusterStatus {
     }
 
     /// Some node names its cluster, as all do since the views.
-    private var isMixed: Bool { nodes.contains { (try? $0.answer.get())?.cluster.isEmpty == false } }
-
     /// What has happened, and keeps nobody from anything now.
     var notices: [String] { told(\.notices) }
 
