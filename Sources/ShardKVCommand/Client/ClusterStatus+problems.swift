@@ -29,7 +29,6 @@ extension ClusterStatus {
         return problems.reduce(into: []) { if !$0.contains($1) { $0.append($1) } }
     }
 
-    /// Some node names its cluster, as all do since the views.
     /// What has happened, and keeps nobody from anything now.
     var notices: [String] { told(\.notices) }
 
