@@ -66,7 +66,8 @@ extension ShardStream {
                         isRepeated: false
                     )
                 }
-            } else if write.record.kind != .live, current.isNone, !isExpired {
+            } else if write.record.kind != .live, current.isNone, !isExpired, !write.isDurable {
+                // A durable Delete writes its tombstone all the same: a disk may have dropped an earlier one.
                 record = nil
             }
         }
