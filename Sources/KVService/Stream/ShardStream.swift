@@ -138,7 +138,8 @@ struct ShardStream: ~Copyable {
         shift: ClockShift,
         _ context: StreamContext
     ) -> StreamPosition {
-        guard store != nil, view > 0, !role.isPrimary, run.view == view || !keeps(.oneView) else {
+        guard store != nil, view > 0, !role.isPrimary, run.view == view || !keeps(.oneView), run.commit.view <= view
+        else {
             return StreamPosition()
         }
         // S8: the stream of a joining replica begins at the primary's commit, and its pages bring the rest.
