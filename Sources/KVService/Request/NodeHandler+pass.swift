@@ -56,7 +56,11 @@ extension NodeHandler {
         if now >= deadlineCheckAt { findHeldAnswers(now: now) }
         while let shard = dueShards.popLast() { visit(shard, now: now) }
         let dueAt = min(sender?.send(now: now) ?? .max, held.pointee.count > 0 ? deadlineCheckAt : .max)
-        if !dueShards.isEmpty { return 0 }
+        guard dueShards.isEmpty else {
+            // These shards found no room in a Store. They go first into the next one, or busy shards could starve them.
+            while let shard = dueShards.popLast() { visit(shard, now: now) }
+            return 0
+        }
         return dueAt == .max ? .max : Int(dueAt - min(dueAt, now))
     }
 
