@@ -1,6 +1,7 @@
 import KVCore
 import KVStorage
 import KVWire
+import Synchronization
 
 /// GetShardContents.
 extension NodeHandler {
@@ -30,7 +31,7 @@ extension NodeHandler {
             guard isMember, view >= copy.view || node.ablations.contains(.copyView) else {
                 throw node.directory.notReady(shard)
             }
-        } else if !table.hasLease(shard, now: now) {
+        } else if !mayShow(request, isRouted: frame.isRouted, now: now) {
             guard frame.isRouted else {
                 throw store == nil ? refusal(.notHosted(shard: shard)) : node.directory.notReady(shard)
             }
@@ -54,6 +55,17 @@ extension NodeHandler {
             connection: frame.connection
         )
         return ContentsAnswer(self, request, bare, store: store, generation: generation, from: cursor)
+    }
+
+    /// S6: whether this replica answers a client's page itself.
+    private func mayShow(_ request: GetShardContentsRequest, isRouted: Bool, now: UInt64) -> Bool {
+        guard table.hasLease(request.shard, now: now) else { return false }
+        // A witnessed Set may be done, and a scan must show all that was done before it began.
+        guard let token = PageToken(request.pageToken) else {
+            return !table.gate(request.shard).pointee.hasWitnessed.load(ordering: .acquiring)
+        }
+        // The primary goes on with a scan that it began.
+        return !isRouted || token.incarnation == node.process || withStream(request.shard) { $0.role.isPrimary }
     }
 
     /// The digests, or a part of the call table. The cursor of a part has its index and the number of parts.
