@@ -74,10 +74,11 @@ package struct RequestFuzzer: Sendable {
             switch field {
             case .fixed64(let number) where number >> 32 == 0: Self.keep(number, in: &views, atMost: 8)
             case .fixed64(let number): Self.keep(number, in: &versions, atMost: Self.heardMax)
-            case .bytes(let bytes):
+            case .bytes(let bytes) where depth == 0:
                 if (1..<100).contains(bytes.count) { Self.keep(bytes, in: &heard, atMost: Self.heardMax) }
-                // The view in an error.
-                if depth == 0, bytes.count < 1000 { hear(bytes, depth: 1) }
+                if bytes.count < 1000 { hear(bytes, depth: 1) }
+            // Of an inner message only the numbers count: the keys of a page are other clients'.
+            case .bytes: break
             }
         }
     }
