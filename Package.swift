@@ -243,7 +243,7 @@ let package = Package(
         .testTarget(
             name: "KVServiceTests",
             dependencies: [
-                "Fuzzing", "KVCore", "KVWire", "KVSecurity", "KVSharding", "KVStorage", "KVRegistry", "KVService",
+                "Fuzzing", "KVCore", "KVHistory", "KVWire", "KVSecurity", "KVSharding", "KVStorage", "KVRegistry", "KVService",
                 "KVLog", "SimulatedDisk",
             ],
             swiftSettings: settings

@@ -36,6 +36,7 @@ private final class GuardedServer {
             while let answer = begun.rest, !answer.step(now: server.now, output: output) {}
             rest = rest.dropFirst(begun.consumed)
         }
+        _ = handler.endPass(now: server.now)
         let late = server.world.takeAnswers().flatMap(\.frames)
         return Self.codes(Array(output.bytes) + late)
     }
@@ -66,12 +67,12 @@ struct AccessTests {
     /// What a caller with one permission may call; `.heartbeat` and its like are for servers, whatever the token.
     private static let allowed: [(Permissions, Set<Method>)] = [
         (.read, [.get, .getShardContents]),
-        (.write, [.set, .delete]),
+        (.write, [.set, .delete, .replicateSet, .raiseVersions]),
         (.administer, [.recover]),
     ]
     private static let forKnownCallers: Set<Method> = [.getStatus, .getShardMap, .getView]
     private static let forEverybody: Set<Method> = [.authenticate, .introduce]
-    private static let forServers: Set<Method> = [.heartbeat, .store, .resolve, .gather, .copy]
+    private static let forServers: Set<Method> = [.heartbeat, .store, .gather, .passOn]
 
     private static func isRefused(_ code: StatusCode?) -> Bool {
         code == .permissionDenied || code == .unauthenticated

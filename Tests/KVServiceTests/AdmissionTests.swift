@@ -28,7 +28,6 @@ import Testing
         #expect(objection("n1", of: "theirs", revision: 6) == "none")
         #expect(objection("n1", of: "ours", revision: 5).contains("running already"))
         #expect(objection("n2", of: "ours", revision: 6).contains("has lost writes"))
-        #expect(objection("n2", of: "", revision: 0).contains("stop all servers"))
     }
 
     @Test func anEmptiedEtcdIsKnownUnderAnyAddress() {

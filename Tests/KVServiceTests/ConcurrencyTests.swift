@@ -27,8 +27,7 @@ import Testing
             }
         }
         #expect(node.status(now: 1_000_000).shards.isEmpty)
-        let handler = node.makeHandler(answers: World())
-        for _ in 0..<1000 { _ = handler.maintain(now: 1_000_000) }
+        for _ in 0..<1000 { _ = server.handler.maintain(now: 1_000_000) }
         #expect(node.reclamation.release(budget: 1))
     }
 
@@ -61,6 +60,7 @@ import Testing
                 precondition([.ok, .notFound, .unavailable].contains(code), "\(header)")
                 answers = answers.dropFirst(FrameHeader.byteCount + payload.count)
             }
+            _ = handler.endPass(now: 1_000_000)
             _ = handler.maintain(now: 1_000_000)
         }
     }

@@ -35,22 +35,27 @@ import Testing
         #expect(pageBytes == 0 ? pages == 1 : (pages <= 3) == (pageBytes == 1 << 20))
         for (key, record) in found {
             let metadata = try server.call(GetRequest(key: key, withMetadata: true))
-            #expect(record.version == metadata.version && record.expiresAt == metadata.expiresAt)
+            #expect(record.version == metadata.version)
             #expect(record.ttlMillisecondsRemaining == metadata.ttlMillisecondsRemaining && record.kind == .live)
         }
     }
 
-    @Test func tombstonesAreShownOnRequest() throws {
+    @Test func onlyServersGetTombstonesAndValuesPastTheirDeadline() throws {
         let server = Server(shardCount: 1)
         _ = try server.call(SetRequest(key: [1], value: [1], ttlMilliseconds: 10))
-        _ = try server.call(SetRequest(key: [2], value: [2]))
+        let second = try server.call(SetRequest(key: [2], value: [2], withVersion: true)).version
         _ = try server.call(DeleteRequest(key: [2]))
         server.now += 10
         #expect(try server.call(GetShardContentsRequest(shard: 1)).values.isEmpty)
-        let page = try server.call(GetShardContentsRequest(shard: 1, withTombstones: true))
-        #expect(
-            Dictionary(uniqueKeysWithValues: page.values.map { ($0.key, $0.kind) }) == [[1]: .expired, [2]: .deleted]
-        )
+        func copy(since: Version = .none) throws -> [[UInt8]: RecordKind] {
+            let request = GetShardContentsRequest(shard: 1, copy: ShardCopy(part: .records, view: 0, since: since))
+            return Dictionary(uniqueKeysWithValues: try server.call(request).values.map { ($0.key, $0.kind) })
+        }
+        let error = #expect(throws: RPCError.self) { try copy() }
+        #expect(error?.code == .unauthenticated)
+        server.handler.peers.insert(1)
+        #expect(try copy() == [[1]: .live, [2]: .deleted])
+        #expect(try copy(since: second) == [[2]: .deleted])
     }
 
     /// Others are served between two steps, and between two pages.
@@ -64,13 +69,13 @@ import Testing
         #expect(server.steps > 2)
     }
 
-    /// One shard has a digest of a megabyte, and many shards have small ones.
+    /// One shard has a digest of half a megabyte, and many shards have small ones.
     @Test(arguments: [1, 8, 1000]) func theStatusIsWrittenInSteps(shardCount: Int) throws {
         let (server, twin) = (Server(shardCount: shardCount), Server(shardCount: shardCount))
-        let set = SetRequest(key: server.key(shard: shardCount), value: [1], version: Version(time: 9, writer: 2))
+        let set = SetRequest(key: server.key(shard: shardCount), value: [1])
         _ = try server.call(set)
         let shards = try server.call(GetStatusRequest()).shards
-        #expect(server.steps > 50)
+        #expect(server.steps > 25)
         #expect(shards.map(\.shard) == Array(1...shardCount))
         #expect(shards.filter { $0.digest != 0 }.map { [$0.shard, Int($0.keys)] } == [[shardCount, 1]])
         _ = try twin.call(set)
@@ -80,7 +85,10 @@ import Testing
     /// A page ends by what was looked at, though there is nothing to show.
     @Test func tombstonesEndAPage() throws {
         let server = Server(shardCount: 1)
-        for number in 0..<8000 { _ = try server.call(DeleteRequest(key: Array("\(number)".utf8))) }
+        for number in 0..<8000 {
+            _ = try server.call(SetRequest(key: Array("\(number)".utf8), value: []))
+            _ = try server.call(DeleteRequest(key: Array("\(number)".utf8)))
+        }
         _ = try server.call(SetRequest(key: [1], value: [1]))
         var (token, pages, found): ([UInt8], Int, Int) = ([], 0, 0)
         repeat {

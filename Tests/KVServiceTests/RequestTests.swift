@@ -2,7 +2,6 @@ import KVCore
 import KVSharding
 import KVStorage
 import KVWire
-import Synchronization
 import Testing
 
 @testable import KVService
@@ -24,25 +23,16 @@ import Testing
         #expect(found?.1 == reason)
     }
 
-    /// Records stay under way to a replica that hangs, also when their writers have left.
-    @Test func writesAreRefusedWhileTooMuchIsUnderWay() throws {
-        let server = Server(memoryLimitBytes: 64 << 20)
-        server.node.table.setReadsUntil(1, 0)
-        server.node.broadcastBytes.store(32 << 20, ordering: .relaxed)
-        expect(.resourceExhausted, .overloaded) { try server.call(SetRequest(key: server.key(), value: [1])) }
-        _ = try server.call(SetRequest(key: server.key(shard: 2), value: [1]))
-    }
-
     @Test func setThenGetThenDelete() throws {
         let server = Server()
         let key = server.key()
         #expect(try server.call(GetRequest(key: key)).wasFound == false)
-        #expect(try server.call(SetRequest(key: key, value: [1, 0, 2])).current.isNone)
+        #expect(try server.call(SetRequest(key: key, value: [1, 0, 2])) == MutationResponse())
         let found = try server.call(GetRequest(key: key))
         #expect(found == GetResponse(value: [1, 0, 2], wasFound: true))
-        #expect(try server.call(DeleteRequest(key: key)).current.isNone)
+        #expect(try server.call(DeleteRequest(key: key)) == MutationResponse())
         #expect(try server.call(GetRequest(key: key)).wasFound == false)
-        #expect(try server.call(DeleteRequest(key: key)).current.isNone)
+        #expect(try server.call(DeleteRequest(key: key)) == MutationResponse())
     }
 
     @Test func anEmptyValueIsFound() throws {
@@ -104,21 +94,6 @@ import Testing
 
     // MARK: Time
 
-    /// Its server stamps the next write of the key above it, and no write of another key.
-    @Test func aVersionFromTheFutureConcernsItsKeyOnly() throws {
-        let server = Server()
-        let (key, other) = (server.key(), server.key("other"))
-        let future = Version(milliseconds: TimeToLive.latest - 366 * 86_400_000, writer: 2)
-        _ = try server.call(SetRequest(key: key, value: [1], version: future))
-        for number in 2...3 as ClosedRange<UInt8> {
-            _ = try server.call(SetRequest(key: key, value: [number]))
-            #expect(try server.call(GetRequest(key: key)).value == [number])
-        }
-        _ = try server.call(SetRequest(key: other, value: [1]))
-        let found = try server.call(GetRequest(key: other, withMetadata: true))
-        #expect(found.version.milliseconds == server.now)
-    }
-
     @Test func timeToLiveEndsAndIsRoundedUp() throws {
         let server = Server()
         let key = server.key()
@@ -126,113 +101,76 @@ import Testing
         server.now += 499
         let found = try server.call(GetRequest(key: key, withMetadata: true))
         #expect(found.ttlMillisecondsRemaining == 1)
-        #expect(found.expiresAt == server.now + 1)
         server.now += 1
         let gone = try server.call(GetRequest(key: key, withMetadata: true))
-        #expect(!gone.wasFound && gone.value.isEmpty && gone.kind == .expired && gone.version == found.version)
+        #expect(gone == GetResponse(wasFound: false))
     }
 
-    @Test func timeToLiveZeroIsForeverAndTheLargestEndsInTheYear2200() throws {
+    @Test func timeToLiveZeroIsForeverAndTheLargestDoesNotOverflow() throws {
         let server = Server()
-        let key = server.key()
-        let cases: [(Int64, UInt64)] = [(0, 0), (.max, 0), (0, .max), (0, TimeToLive.latest + 1)]
-        for (ttl, deadline) in cases {
-            _ = try server.call(SetRequest(key: key, value: [1], ttlMilliseconds: ttl, expiresAt: deadline))
-            let found = try server.call(GetRequest(key: key, withMetadata: true))
-            #expect(found.wasFound)
-            #expect(found.expiresAt == (ttl == 0 && deadline == 0 ? 0 : TimeToLive.latest))
+        for (ttl, remaining) in [(0, 0), (Int64.max, Int64(TimeToLive.latest - server.now))] {
+            _ = try server.call(SetRequest(key: [1], value: [1], ttlMilliseconds: ttl))
+            let found = try server.call(GetRequest(key: [1], withMetadata: true))
+            #expect(found.wasFound && found.ttlMillisecondsRemaining == remaining)
         }
     }
 
-    /// Replicas whose clocks agree with the client's have the same deadline; by a wrong clock nothing lives shorter or
-    /// longer.
-    @Test func aDeadlineByAnotherClockCountsIfItIsClose() throws {
+    // MARK: Versions and calls
+
+    @Test func versionsGrowAndConditionsCompareThem() throws {
         let server = Server()
-        let key = server.key()
-        _ = try server.call(SetRequest(key: key, value: [1], ttlMilliseconds: 1600, expiresAt: server.now + 1650))
-        #expect(try server.call(GetRequest(key: key, withMetadata: true)).expiresAt == server.now + 1650)
-        for wrong in [-300_000, 300_000] {
-            let stamped = UInt64(Int64(server.now) + Int64(wrong) + 1600)
-            _ = try server.call(SetRequest(key: key, value: [1], ttlMilliseconds: 1600, expiresAt: stamped))
-            #expect(try server.call(GetRequest(key: key, withMetadata: true)).expiresAt == server.now + 1600)
+        func set(if version: Version) throws -> MutationResponse {
+            let condition = WriteCondition(isAbsent: version.isNone, version: version)
+            return try server.call(SetRequest(key: [1], value: [1], condition: condition, withVersion: true))
         }
+        let first = try set(if: .none).version
+        #expect(try set(if: .none) == MutationResponse(isConditionFailed: true, version: first))
+        let second = try set(if: first).version
+        #expect(second > first)
+        let found = try server.call(GetRequest(key: [1], metadataOnly: true))
+        #expect(found.version == second && found.wasFound && found.value.isEmpty)
+        for version in [first, second] {
+            let delete = DeleteRequest(key: [1], condition: WriteCondition(isAbsent: false, version: version))
+            #expect(try server.call(delete).isConditionFailed == (version == first))
+        }
+        #expect(try set(if: second) == MutationResponse(isConditionFailed: true))
+        #expect(try set(if: .none).version > second)
     }
 
-    // MARK: Versions
-
-    @Test func theGreatestVersionStays() throws {
+    @Test func aCallTakesEffectOnceAndIsRefusedWhenItIsClosed() throws {
         let server = Server()
-        let key = server.key()
-        let low = Version(milliseconds: server.now, writer: 1)
-        let high = Version(milliseconds: server.now, writer: 2)
-        _ = try server.call(SetRequest(key: key, value: [2], version: high))
-        #expect(try server.call(SetRequest(key: key, value: [1], version: low)).current == high)
-        #expect(try server.call(DeleteRequest(key: key, version: low)).current == high)
-        #expect(try server.call(SetRequest(key: key, value: [2], version: high)).current.isNone)
-        let found = try server.call(GetRequest(key: key, metadataOnly: true))
-        #expect(found.version == high && found.wasFound && found.value.isEmpty)
+        let call = CallID(client: 1, number: 1, firstOpen: 1, began: server.now)
+        let set = SetRequest(key: [1], value: [1], call: call, withVersion: true)
+        let answer = try server.call(set)
+        _ = try server.call(DeleteRequest(key: [1]))
+        #expect(try server.call(set) == answer)
+        _ = try server.call(
+            DeleteRequest(key: [1], call: CallID(client: 1, number: 2, firstOpen: 2, began: server.now))
+        )
+        expect(.failedPrecondition, .tooOld) { try server.call(set) }
+        #expect(try !server.call(GetRequest(key: [1])).wasFound)
     }
 
-    @Test func aDeleteIsNotUndoneByAnOlderWrite() throws {
+    @Test func aCallFromTheFutureIsToldTheServersTime() throws {
         let server = Server()
-        let key = server.key()
-        let deletion = Version(milliseconds: server.now, counter: 5, writer: 1)
-        _ = try server.call(DeleteRequest(key: key, version: deletion))
-        let older = Version(milliseconds: server.now, counter: 4, writer: 1)
-        #expect(try server.call(SetRequest(key: key, value: [1], version: older)).current == deletion)
-        #expect(try server.call(GetRequest(key: key)).wasFound == false)
+        var set = SetRequest(key: [1], value: [1], call: CallID(client: 1, number: 1, firstOpen: 1, began: 0))
+        for began in [0, server.now + CallTimes.ahead + 1, .max] {
+            set.call.began = began
+            let error = #expect(throws: RPCError.self) { try server.call(set) }
+            #expect(error?.reason == .tooOld && error?.serverTimeMilliseconds == server.now)
+        }
+        set.call.began = server.now + CallTimes.ahead
+        _ = try server.call(set)
     }
 
-    /// Whatever clock the writer before had, and whichever handler it met.
-    @Test func theServersStampWinsOverWhatIsInPlace() throws {
-        let server = Server()
-        let key = server.key()
-        let ahead = Version(milliseconds: server.now + 1900, writer: 9)
-        _ = try server.call(SetRequest(key: key, value: [1], version: ahead))
-        #expect(try server.call(SetRequest(key: key, value: [2])).current.isNone)
-        #expect(try server.call(GetRequest(key: key)).value == [2])
-        server.now -= 500
-        #expect(try server.call(DeleteRequest(key: key)).current.isNone)
-        #expect(try server.call(GetRequest(key: key)).wasFound == false)
-    }
-
-    @Test func aClockThatIsAheadKeepsNobodyFromWriting() throws {
-        let server = Server()
-        let key = server.key()
-        let ahead = Version(milliseconds: server.now + 300_000, writer: 1)
-        _ = try server.call(SetRequest(key: key, value: [1], version: ahead))
-        let own = Version(milliseconds: server.now, writer: 2)
-        #expect(try server.call(SetRequest(key: key, value: [2], version: own)).current == ahead)
-        _ = try server.call(SetRequest(key: key, value: [2], version: Version(time: ahead.time + 1, writer: 2)))
-        #expect(try server.call(GetRequest(key: key)).value == [2])
-    }
-
-    @Test func aDeleteFromTheFutureBindsItsKeyAlone() throws {
+    @Test func versionsCanBeRaisedButNotUsedUp() throws {
         let server = Server(shardCount: 1)
-        let future = Version(milliseconds: TimeToLive.latest - 366 * 86_400_000, writer: 2)
-        _ = try server.call(DeleteRequest(key: [1], version: future))
-        server.now += 70_000
-        maintain(server, milliseconds: 20_000)
-        let version = Version(milliseconds: server.now, writer: 2)
-        #expect(try !server.call(SetRequest(key: [2], value: [1], version: version)).isSuperseded)
-        #expect(try server.call(SetRequest(key: [1], value: [1], version: version)).current == future)
-    }
-
-    @Test func deletesFromTheFutureFillNoNodeForEver() throws {
-        let server = Server(shardCount: 1, memoryLimitBytes: 4 << 20)
-        let future = Version(time: (TimeToLive.latest - 365 * 86_400_000) << 16 - 1, writer: 2)
-        for number in 0..<40_000 {
-            _ = try server.call(
-                DeleteRequest(key: Array("\(number)".utf8) + Array(repeating: 0, count: 90), version: future)
-            )
-        }
-        let request = SetRequest(key: [1], value: Array(repeating: 1, count: 100_000))
-        expect(.resourceExhausted, .memoryFull) { try server.call(request) }
-        server.now += 70_000
-        maintain(server, milliseconds: 60_000)
+        let request = RaiseVersionsRequest(shard: 1, above: Version(view: 1000, count: 5))
+        expect(.unavailable, .notReady) { try server.call(request) }
+        server.node.tick()
         _ = try server.call(request)
-        let next = SetRequest(key: [2], value: [1], version: Version(time: future.time + 1, writer: 2))
-        #expect(try !server.call(next).isSuperseded)
+        #expect(try server.call(SetRequest(key: [1], value: [1], withVersion: true)).version > request.above)
+        expect(.invalidArgument) { try server.call(RaiseVersionsRequest(shard: 1, above: Version(rawValue: .max))) }
     }
 
     // MARK: Memory
@@ -257,23 +195,10 @@ import Testing
         _ = try server.call(SetRequest(key: keys[1], value: value))
     }
 
-    /// Without memory for a tombstone, an older write that comes late must not store the key all the same.
-    @Test func aFullNodeDeletesKeysThatAreNotThere() throws {
-        let server = Server(memoryLimitBytes: 1 << 20)
-        for number in 0..<20_000 { _ = try? server.call(SetRequest(key: Array("\(number)".utf8), value: [1])) }
-        let old = Version(milliseconds: server.now - 10, writer: 1)
-        for number in 0..<20_000 {
-            let version = Version(milliseconds: server.now - 5, writer: UInt64(number) + 1)
-            let delete = DeleteRequest(key: Array("missing \(number)".utf8), version: version)
-            #expect(try !server.call(delete).isSuperseded)
-        }
-        let late = SetRequest(key: Array("missing 19999".utf8), value: [1], version: old)
-        #expect(try server.call(late).current > old)
-        #expect(server.node.pool.allocatedBytes < 2 << 20)
-        for number in 0..<20_000 { _ = try server.call(DeleteRequest(key: Array("\(number)".utf8))) }
-        server.now += 70_000
-        maintain(server, milliseconds: 20_000)
-        _ = try server.call(SetRequest(key: Array("missing 19999".utf8), value: [1]))
+    @Test func aDeleteOfAKeyThatIsNotThereNeedsNoMemory() throws {
+        let server = Server(memoryLimitBytes: 1)
+        for number in 0..<200 as Range<UInt8> { _ = try server.call(DeleteRequest(key: [number])) }
+        #expect(server.node.pool.allocatedBytes == 0)
     }
 
     @Test func expiredValuesGiveTheirMemoryBackUnasked() throws {
@@ -284,45 +209,13 @@ import Testing
         }
         let full = server.node.pool.allocatedBytes
         #expect(full > 100 << 20)
-        maintain(server, milliseconds: 9000)
+        server.maintain(milliseconds: 9000)
         #expect(server.node.pool.allocatedBytes < full / 5)
     }
 
     @Test func anIdleNodeSleeps() {
         let server = Server()
-        maintain(server, milliseconds: 20_000)
-        #expect(maintain(server, milliseconds: 20_000) <= 40)
-    }
-
-    /// Calls `maintain` as often as it wants; returns how often that was.
-    @discardableResult
-    private func maintain(_ server: Server, milliseconds: UInt64) -> Int {
-        let end = server.now + milliseconds
-        var calls = 0
-        while server.now < end {
-            server.now += UInt64(max(1, server.handler.maintain(now: server.now)))
-            calls += 1
-        }
-        return calls
-    }
-
-    @Test func noVersionMakesAKeyUnwritable() throws {
-        let server = Server()
-        func set(_ time: UInt64) throws -> MutationResponse {
-            try server.call(SetRequest(key: server.key(), value: [1], version: Version(time: time, writer: 2)))
-        }
-        expect(.invalidArgument) { try set(TimeToLive.latest << 16 | 0xFFFF) }
-        let greatest = (TimeToLive.latest - 365 * 86_400_000) << 16 - 1
-        for time in greatest...greatest + 2 { #expect(try set(time).current.isNone) }
-    }
-
-    /// R4: without a tombstone, its earlier attempt could still delete a later value.
-    @Test func aRepeatedDeleteNeedsRoomForItsTombstone() throws {
-        let server = Server(memoryLimitBytes: 1)
-        var request = DeleteRequest(key: [1])
-        _ = try server.call(request)
-        request.inDoubtMilliseconds = 1
-        let error = #expect(throws: RPCError.self) { try server.call(request) }
-        #expect(error?.reason == .memoryFull)
+        server.maintain(milliseconds: 20_000)
+        #expect(server.maintain(milliseconds: 20_000) <= 40)
     }
 }

@@ -8,23 +8,31 @@ import Synchronization
 
 @testable import KVService
 
-/// One node behind one connection, in memory: frames in, frames out. It is n1 of a map in which n2, which is not there,
-/// owns what `owned` leaves.
+/// One node behind one connection, in memory: frames in, frames out. By default it is n1 of a map in which n2, which is
+/// not there, owns what `owned` leaves.
 final class Server {
+    typealias Frame = (header: FrameHeader, payload: [UInt8])
+
     let node: Node
     let handler: NodeHandler
     let limits: Limits
-    var now: UInt64 = 1_000_000
+    var now: UInt64 {
+        get { world.now }
+        set { world.clock.store(newValue, ordering: .relaxed) }
+    }
     private let output = OutputBuffer()
     /// Of the last answer to a request that was not short.
     private(set) var steps = 0
     private var connection: ServerConnection
-    /// Requests that are to be answered later.
-    var owedCount: Int { connection.owedCount }
+    private var lastRequestID: UInt32 = 0
+    /// The answers to what `submit` has sent.
+    private var answers: [UInt32: Frame] = [:]
 
     let world = World()
 
+    /// - Parameter name: of a node that reads no registry, so that the test gives it its views.
     init(
+        name: String? = nil,
         shardCount: Int = 4,
         owned: Set<Int>? = nil,
         limits: Limits = Limits(maxKeyBytes: 100, maxValueBytes: 1 << 20),
@@ -33,8 +41,8 @@ final class Server {
     ) {
         self.limits = limits
         node = Node(
-            name: "n1",
-            process: 42,
+            name: name ?? "n1",
+            process: name.map { UInt64($0.utf8.last!) } ?? 42,
             cluster: ClusterIdentity(name: "test", shardCount: shardCount, secret: "secret"),
             limits: limits,
             pool: MemoryPool(limitBytes: memoryLimitBytes, hashSeed: 7),
@@ -45,13 +53,14 @@ final class Server {
         )
         handler = node.makeHandler(answers: world)
         connection = ServerConnection(limits: limits, number: 1)
+        let hello = exchange(Preface.bytes)
+        precondition(hello.count == 1, "a server says HELLO")
+        if name != nil { return }
         let map = Self.map(shardCount, owned: owned ?? Set(1...shardCount))
         let registration = NodeRegistration(address: NodeAddress(host: "127.0.0.1", port: 9001), process: 42)
         world.publish(map)
         world.write([RegistryChange(key: "node/n1", expected: 0, value: registration.json)])
         node.registryChanged(world.entries)
-        let hello = exchange(Preface.bytes)
-        precondition(hello.count == 1, "a server says HELLO")
     }
 
     /// - Parameter isDropped: no node has the shards that n1 does not own.
@@ -81,8 +90,44 @@ final class Server {
         return try Self.decode(frames[0])
     }
 
-    static func decode<Response: Message>(_ frame: (header: FrameHeader, payload: [UInt8])) throws(RPCError) -> Response
-    {
+    /// Sends a request whose answer may come late.
+    func submit<Request: RequestMessage>(_ request: Request) -> Pending<Request.Response> {
+        Pending(server: self, requestID: submit(Request.method, request.encoded()))
+    }
+
+    func submit(_ method: Method, _ payload: [UInt8]) -> UInt32 {
+        lastRequestID += 1
+        run(Self.frame(method, lastRequestID, payload))
+        return lastRequestID
+    }
+
+    /// Nil = it has not come yet.
+    func answer(to requestID: UInt32) -> Frame? {
+        run()
+        return answers[requestID]
+    }
+
+    /// Runs passes of the event loop until it would sleep.
+    func run(_ input: [UInt8] = []) {
+        for frame in exchange(input) {
+            precondition(answers.updateValue(frame, forKey: frame.header.requestID) == nil, "one request, one response")
+        }
+    }
+
+    /// Calls `maintain` as often as it wants, and ticks; returns how often that was.
+    @discardableResult
+    func maintain(milliseconds: UInt64) -> Int {
+        let end = now + milliseconds
+        var calls = 0
+        while now < end {
+            now += UInt64(max(1, handler.maintain(now: now)))
+            node.tickStreams()
+            calls += 1
+        }
+        return calls
+    }
+
+    static func decode<Response: Message>(_ frame: Frame) throws(RPCError) -> Response {
         if frame.header.code & 0xFF != 0 {
             throw frame.payload.withUnsafeBytes { RPCError(header: frame.header, payload: $0) }
         }
@@ -102,7 +147,7 @@ final class Server {
     }
 
     /// Sends requests as if each came alone on a connection of its own, and returns the frames that come back on each.
-    func exchangeEach(_ requests: [[UInt8]]) -> [[(header: FrameHeader, payload: [UInt8])]] {
+    func exchangeEach(_ requests: [[UInt8]]) -> [[Frame]] {
         let lengths = requests.map(\.count)
         return requests.flatMap(\.self).withUnsafeBytes { bytes in
             var rest = bytes[...]
@@ -111,7 +156,7 @@ final class Server {
                 return connection.loneRequest(UnsafeRawBufferPointer(rebasing: rest.prefix(length)))
             }
             precondition(frames.count == requests.count, "they are requests")
-            var answers: [[(header: FrameHeader, payload: [UInt8])]] = []
+            var answers: [[Frame]] = []
             output.clear()
             frames.withUnsafeBufferPointer {
                 handler.handleEach($0, now: now, output: output) { index, _ in
@@ -126,9 +171,9 @@ final class Server {
     }
 
     /// Sends bytes and returns the frames that come back.
-    func exchange(_ bytes: [UInt8], outputLimit: Int = 1 << 20) -> [(header: FrameHeader, payload: [UInt8])] {
+    func exchange(_ bytes: [UInt8], outputLimit: Int = 1 << 20) -> [Frame] {
         var rest = bytes[...]
-        var frames: [(header: FrameHeader, payload: [UInt8])] = []
+        var frames: [Frame] = []
         while !rest.isEmpty {
             output.clear()
             let progress = rest.withUnsafeBytes {
@@ -139,6 +184,7 @@ final class Server {
             frames += Self.frames(output.bytes)
             if progress.awaitsTurn { frames += takeTurn(&rest) }
         }
+        while handler.endPass(now: now) == 0 || world.isWoken.exchange(false, ordering: .relaxed) {}
         let answers = world.takeAnswers()
         connection.owedCount -= answers.reduce(0) { $0 + $1.count }
         precondition(connection.owedCount >= 0, "what is answered later is counted")
@@ -147,18 +193,20 @@ final class Server {
     }
 
     /// The answer to the request that `rest` begins with, one that is not short.
-    private func takeTurn(_ rest: inout ArraySlice<UInt8>) -> [(header: FrameHeader, payload: [UInt8])] {
+    private func takeTurn(_ rest: inout ArraySlice<UInt8>) -> [Frame] {
         output.clear()
         let begun = rest.withUnsafeBytes { connection.begin($0, handler: handler, now: now, output: output) }
         rest = rest.dropFirst(begun.consumed)
         steps = 1
+        let lateCount = handler.lateCount
         while let answer = begun.rest, !answer.step(now: now, output: output) { steps += 1 }
+        connection.owedCount += handler.lateCount - lateCount
         return Self.frames(output.bytes)
     }
 
-    private static func frames(_ bytes: UnsafeRawBufferPointer) -> [(header: FrameHeader, payload: [UInt8])] {
+    private static func frames(_ bytes: UnsafeRawBufferPointer) -> [Frame] {
         var rest = bytes[...]
-        var frames: [(header: FrameHeader, payload: [UInt8])] = []
+        var frames: [Frame] = []
         while case .frame(let header, let payload) = FrameParser.next(
             UnsafeRawBufferPointer(rebasing: rest),
             maxPayloadBytes: 1 << 30
@@ -170,25 +218,54 @@ final class Server {
     }
 }
 
-/// A world with a registry, a clock that stands, and no other node.
+/// An answer that may not have come yet.
+struct Pending<Response: Message> {
+    let server: Server
+    let requestID: UInt32
+
+    var isWaiting: Bool { server.answer(to: requestID) == nil }
+    var response: Response? { try? result?.get() }
+    var error: RPCError? { if case .failure(let error) = result { error } else { nil } }
+
+    private var result: Result<Response, RPCError>? {
+        server.answer(to: requestID).map { frame in Result { () throws(RPCError) in try Server.decode(frame) } }
+    }
+}
+
+/// A world with a registry. The test moves its clock, and answers what the node asks of other nodes.
 final class World: Surroundings, LateAnswers {
     private let registry = Mutex(RegistryTable())
     private let timers = Mutex<[@Sendable () -> Void]>([])
     private let answers = Mutex<[LateAnswer]>([])
 
-    typealias Question = @Sendable (Result<ResolveResponse, RPCError>) -> Void
-    /// What the node has asked a primary, for a test to answer.
-    let questions = Mutex<[Question]>([])
-    let lastRequest = Mutex<ResolveRequest?>(nil)
-    /// The nodes to which it has forwarded a Set; none answers.
-    let forwardedTo = Mutex<[String]>([])
-    let lastTimeout = Atomic<UInt32>(0)
+    /// A request to another node.
+    struct Sent: Sendable {
+        let node: String
+        let method: Method
+        let payload: [UInt8]
+        let complete: @Sendable (Result<Server.Frame, RPCError>) -> Void
 
-    /// By how much a test has advanced the steady clock.
-    let elapsed = Atomic<UInt64>(0)
+        func answer(_ response: some Message) {
+            let header = FrameHeader(type: .response, code: 0, requestID: 0, payloadLength: 0)
+            complete(.success((header, response.encoded())))
+        }
+    }
 
-    var now: UInt64 { 1_000_000 + elapsed.load(ordering: .relaxed) }
-    let wall: UInt64 = 1_000_000
+    private let sent = Mutex<[Sent]>([])
+    let isWoken = Atomic(false)
+    let clock = Atomic<UInt64>(1_000_000)
+
+    var now: UInt64 { clock.load(ordering: .relaxed) }
+    var wall: UInt64 { now }
+
+    /// What the node has sent since the last call, to some nodes or to all.
+    func takeSent(to nodes: [String]? = nil) -> [Sent] {
+        sent.withLock { sent in
+            let isTaken = { (request: Sent) in nodes?.contains(request.node) ?? true }
+            defer { sent.removeAll(where: isTaken) }
+            return sent.filter(isTaken)
+        }
+    }
 
     var entries: [RegistryEntry] { registry.withLock { $0.entries(since: 0) } }
 
@@ -210,13 +287,11 @@ final class World: Surroundings, LateAnswers {
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        if let completion = completion as? Question {
-            lastRequest.withLock { $0 = request as? ResolveRequest }
-            lastTimeout.store(timeoutMilliseconds, ordering: .relaxed)
-            return questions.withLock { $0.append(completion) }
+        if request is HeartbeatRequest { return completion(.failure(.refused)) }
+        let request = Sent(node: node, method: Request.method, payload: request.encoded()) { result in
+            completion(Result { () throws(RPCError) in try Server.decode(result.get()) })
         }
-        if request is SetRequest { return forwardedTo.withLock { $0.append(node) } }
-        completion(.failure(RPCError(.unavailable, "refused", reason: .refused)))
+        sent.withLock { $0.append(request) }
     }
 
     func replace(
@@ -232,6 +307,8 @@ final class World: Surroundings, LateAnswers {
 
     func send(_ answer: LateAnswer) { answers.withLock { $0.append(answer) } }
 
+    func wake() { isWoken.store(true, ordering: .relaxed) }
+
     /// What was answered later.
     func takeAnswers() -> [LateAnswer] {
         answers.withLock { answers in
@@ -239,4 +316,11 @@ final class World: Surroundings, LateAnswers {
             return answers
         }
     }
+}
+
+extension RPCError {
+    /// The request has not left.
+    static let refused = RPCError(.unavailable, "refused", reason: .refused)
+    /// The request may have arrived.
+    static let connectionLost = RPCError(.unavailable, "the connection has ended", reason: .indeterminate)
 }

@@ -1,3 +1,4 @@
+import KVCore
 import KVStorage
 import Testing
 
@@ -25,7 +26,10 @@ import Testing
         let end = now + 2000
         var pauses = 0
         while now < end {
-            let pause = sweeper.sweep(shardCount: 1, now: now, planning: nil) { _ in .passUnretained(store) }
+            let pause = sweeper.sweep(shardCount: 1, now: now, planning: nil) { [now] _, _, budget in
+                store.sweep(now: now, tombstoneRetentionMilliseconds: 0, removable: .none, budget: budget) { _ in false
+                }
+            }
             now += UInt64(pause)
             if pause > 0 { pauses += 1 }
         }

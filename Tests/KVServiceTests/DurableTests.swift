@@ -2,28 +2,17 @@ import KVCore
 import KVLog
 import KVWire
 import SimulatedDisk
-import Synchronization
 import Testing
 
 @testable import KVService
 
-/// Durable writes that arrive together.
-@Suite struct FlushGroupTests {
+/// The answers of durable writes wait for the disks.
+@Suite struct DurableTests {
     private let disk = SimulatedDisk(seed: 1)
     private let server: Server
 
     init() throws {
-        var configuration = RecordLog.Configuration()
-        configuration.segmentBytes = 64 << 10
-        configuration.frameBytes = 512
-        configuration.maxBufferedBytes = 4 << 10
-        let recovery = try Recovery(
-            disk: disk,
-            identity: LogIdentity(cluster: "test", node: "n1"),
-            configuration: configuration
-        )
-        while recovery.loadNext({ _ in }) {}
-        server = Server(durableLog: try recovery.start(now: World().now))
+        server = Server(shardCount: 1, durableLog: try disk.startLog())
     }
 
     private func set(_ id: UInt32, bytes: Int = 1) -> [UInt8] {
@@ -41,7 +30,6 @@ import Testing
         server.node.flushLog()
         let headers = server.exchange([]).map(\.header)
         #expect(headers.map(\.requestID) == [1, 2, 3, 4] && headers.allSatisfy { $0.code == 0 })
-        #expect(server.owedCount == 0)
     }
 
     @Test func aWriteThatNamesALowerLevelDoesNotWaitAndIsLoggedToo() throws {
@@ -73,35 +61,7 @@ import Testing
         }
         disk.restart()
         let hint = try #require(try Recovery(disk: disk, identity: nil).hint(NodeNote.recordCounts))
-        #expect(NodeNote.numbers(hint).count == 4 && NodeNote.numbers(hint).reduce(0, +) == 100)
-    }
-
-    @Test func aSmallRequestCostsTheLargeRecordThatItHolds() {
-        let large = SetRequest(key: [1], value: Array(repeating: 1, count: 3000), version: Version(time: 9, writer: 2))
-        _ = server.exchange(Server.frame(.set, 1, large.encoded()))
-        server.node.flushLog()
-        _ = server.exchange([])
-        for version in [large.version, Version(time: 1, writer: 2)] {
-            let stale = Server.frame(.set, 2, SetRequest(key: [1], value: [], version: version).encoded())
-            #expect(server.exchange(stale + stale, outputLimit: 5000).isEmpty && server.handler.lateBytes == 6000)
-            // The log has the record twice more, and takes it no further time before its flush.
-            #expect(server.exchange(stale).map { Reason(rawValue: UInt8($0.header.code >> 8)) } == [.overloaded])
-            server.node.flushLog()
-            #expect(server.exchange([]).map(\.header.code) == [0, 0])
-        }
-    }
-
-    /// Without a lease, each Get copies the value for its later answer.
-    @Test func aGetThatWaitsCostsItsValue() {
-        let key = server.key()
-        _ = server.exchange(
-            Server.frame(.set, 1, SetRequest(key: key, value: Array(repeating: 1, count: 3000)).encoded())
-        )
-        server.node.flushLog()
-        server.node.table.setReadsUntil(1, 0)
-        let get = Server.frame(.get, 2, GetRequest(key: key).encoded())
-        _ = server.exchange(get + get + get + get, outputLimit: 5000)
-        #expect(server.handler.lateBytes == 6000)
+        #expect(NodeNote.numbers(hint) == [100])
     }
 
     @Test func aStalledDiskRefusesDurableWrites() {
@@ -111,17 +71,6 @@ import Testing
         )
         server.node.flushLog()
         #expect(server.exchange(set(2)).isEmpty)
-    }
-
-    /// A small request would send the large record in place to all replicas again.
-    @Test(arguments: [0, 8 << 20]) func anOldVersionIsRefusedWhileMuchIsUnderWay(bytes: Int) {
-        #expect(server.exchange(set(1, bytes: 1500)).isEmpty)
-        server.node.flushLog()
-        #expect(server.exchange([]).count == 1)
-        server.node.broadcastBytes.store(bytes, ordering: .relaxed)
-        let old = SetRequest(key: [1], value: [], version: Version(time: 1, writer: 2))
-        let answers = server.exchange(Server.frame(.set, 2, old.encoded())).map(\.header.code)
-        #expect(answers == (bytes == 0 ? [] : [Overload.error.headerCode]))
     }
 
     /// The third record makes the log drop the two before it, and is flushed itself.
@@ -146,5 +95,75 @@ import Testing
         for _ in 0..<4 { server.node.flushLog() }
         let headers = server.exchange([]).map(\.header)
         #expect(headers.map(\.requestID) == [1, 2] && headers.allSatisfy { $0.code != 0 })
+    }
+
+    /// The disk may have dropped the tombstone that the key has, and still have the value before it.
+    @Test func aDeleteOfAKeyWithoutAValueGetsToTheDisk() throws {
+        _ = server.exchange(set(1))
+        server.node.flushLog()
+        server.run()
+        let large = [UInt8](repeating: 1, count: 5000)
+        _ = try server.call(DeleteRequest(key: [1], durability: .memory))
+        for key: UInt8 in 2...4 { _ = try server.call(SetRequest(key: [key], value: large, durability: .memory)) }
+        server.node.flushLog()
+        let delete = server.exchange(Server.frame(.delete, 9, DeleteRequest(key: [1]).encoded()))
+        server.node.flushLog()
+        #expect(delete.isEmpty && server.exchange([]).map(\.header.code) == [0])
+        disk.restart()
+        var kinds: [RecordKind] = []
+        let recovery = try Recovery(disk: disk, identity: nil)
+        while recovery.loadNext({ if $0.key.elementsEqual([1]) { kinds.append($0.kind) } }) {}
+        #expect(kinds == [.live, .deleted])
+    }
+
+    @Test func withoutALogADurableWriteIsNotExecuted() {
+        let server = Server(shardCount: 1)
+        for level in [DurabilityLevel.durable, .logged] {
+            let error = server.submit(SetRequest(key: [1], value: [1], durability: level)).error
+            #expect(error?.code == .failedPrecondition && server.record([1]) == nil)
+        }
+    }
+
+    @Test(arguments: 0..<3) func aWriteAndItsRepetitionWaitForEveryDisk(slow: Int) {
+        let replicas = Replicas(hasDisks: true)
+        let request = replicas.set([1], [1])
+        let write = replicas.n1.submit(request)
+        replicas.settle()
+        for (index, server) in replicas.all.enumerated() where index != slow { server.node.flushLog() }
+        var plain = replicas.set([2], [2])
+        plain.durability = .memory
+        let (repeated, other) = (replicas.n1.submit(request), replicas.n1.submit(plain))
+        replicas.settle()
+        #expect(write.isWaiting && repeated.isWaiting)
+        #expect(other.response != nil && replicas.n2.submit(GetRequest(key: [1])).response?.value == [1])
+        replicas.all[slow].node.flushLog()
+        replicas.settle()
+        #expect(write.response != nil && repeated.response != nil)
+    }
+
+    @Test func theDiskOfAnotherReplicaFails() {
+        let replicas = Replicas(hasDisks: true)
+        let write = replicas.n1.submit(replicas.set([1], [1]))
+        replicas.settle()
+        replicas.disks[2].setFaults { $0.failures = 1 }
+        for _ in 0..<4 { for server in replicas.all { server.node.flushLog() } }
+        replicas.settle()
+        #expect(write.error?.code == .unknown)
+    }
+
+    @Test func aNewPrimaryAsksForTheFlushesOfARepeatedCall() {
+        let replicas = Replicas(hasDisks: true)
+        let (n2, n3, request) = (replicas.n2, replicas.n3, replicas.set([1], [1]))
+        _ = replicas.n1.submit(request)
+        replicas.settle()
+        replicas.publish([n2, n3])
+        let repeated = n2.submit(request)
+        for server in [n2, n3] {
+            replicas.settle([n2, n3])
+            #expect(repeated.isWaiting)
+            server.node.flushLog()
+        }
+        replicas.settle([n2, n3])
+        #expect(repeated.response != nil)
     }
 }
