@@ -14,6 +14,10 @@ extension [UInt8] {
         append(varint: number)
     }
 
+    mutating func append(fixed64 numbers: UInt64...) {
+        for number in numbers { Swift.withUnsafeBytes(of: number.littleEndian) { self += $0 } }
+    }
+
     mutating func append(tag: UInt64, _ bytes: [UInt8]) {
         append(varint: tag, UInt64(bytes.count))
         self += bytes

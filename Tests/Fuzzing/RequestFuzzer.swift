@@ -131,7 +131,7 @@ package struct RequestFuzzer: Sendable {
         switch field.type {
         case PROTOBUF_C_TYPE_FIXED64, PROTOBUF_C_TYPE_SFIXED64, PROTOBUF_C_TYPE_DOUBLE:
             bytes.append(varint: tag | 1)
-            withUnsafeBytes(of: number(name).littleEndian) { bytes += $0 }
+            bytes.append(fixed64: number(name))
         case PROTOBUF_C_TYPE_FIXED32, PROTOBUF_C_TYPE_SFIXED32, PROTOBUF_C_TYPE_FLOAT:
             bytes.append(varint: tag | 5)
             withUnsafeBytes(of: UInt32(truncatingIfNeeded: number(name)).littleEndian) { bytes += $0 }
@@ -190,9 +190,43 @@ package struct RequestFuzzer: Sendable {
     }
 
     private mutating func data(_ field: String) -> [UInt8] {
+        if field == "runs", random.chance(0.9) { return (0..<random.number(1...3)).flatMap { _ in run() } }
         if random.chance(0.8), field.hasPrefix("key") { return pick(Self.keys) }
         if random.chance(0.5), !heard.isEmpty { return pick(heard) }
         let count = random.chance(0.05) ? random.number(0...100_000) : random.number(0...64)
         return (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) }
     }
+
+    // MARK: Streams
+
+    /// A run of a Store. Its lengths are mostly right, and its entries follow each other.
+    private mutating func run() -> [UInt8] {
+        let view = view()
+        var last = pick([view << 32, view << 32 | 1, version()])
+        let commit = random.chance(0.8) ? last : version()
+        var entries: [UInt8] = []
+        for _ in 0..<random.number(0...4) {
+            let records = (0..<pick([0, 1, 1, 1, 5])).flatMap { _ in record() }
+            entries.append(fixed64: length(64 + records.count) | UInt64(random.number(0...7)) << 32, last &+ 1, last)
+            for field in ["client", "number", "first_open", "began_ms", "if_version"] {
+                entries.append(fixed64: number(field))
+            }
+            entries += records
+            last &+= 1
+        }
+        var bytes: [UInt8] = []
+        let shard = random.chance(0.95) ? UInt64(random.number(1...knowledge.shardCount)) : edge() & 0xFFFF_FFFF
+        bytes.append(fixed64: shard | length(entries.count) << 32, view, commit, last, edge())
+        return bytes + entries
+    }
+
+    private mutating func record() -> [UInt8] {
+        let (key, value) = (pick(Self.keys), random.chance(0.8) ? data("value") : nil)
+        var bytes: [UInt8] = []
+        let valueLength = value.map { length($0.count) } ?? 0xFFFF_FFFF
+        bytes.append(fixed64: length(key.count) | valueLength << 32, number("deadline_ms"))
+        return bytes + key + (value ?? [])
+    }
+
+    private mutating func length(_ count: Int) -> UInt64 { random.chance(0.99) ? UInt64(count) : edge() & 0xFFFF_FFFF }
 }

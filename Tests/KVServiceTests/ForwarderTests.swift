@@ -99,6 +99,19 @@ import Testing
         #expect(write.response?.isConditionFailed == false && n3.record([1])?.version.view == 2)
     }
 
+    /// A page token holds only at the server that gave it.
+    @Test func aForwardedScanGoesOnAtThePrimary() throws {
+        for key: UInt8 in 1...3 { replicas.store([key], [1]) }
+        n2.setLease(false)
+        let first = n2.route(GetShardContentsRequest(shard: 1, maxPageBytes: 1))
+        replicas.settle()
+        n2.setLease(true)
+        let token = try #require(first.response).nextPageToken
+        let second = n2.route(GetShardContentsRequest(shard: 1, pageToken: token, maxPageBytes: 1000))
+        replicas.settle()
+        #expect(first.response?.values.count == 1 && second.response?.values.count == 2)
+    }
+
     @Test func largeRequestsThatWaitKeepOutOnlyLargeOnes() {
         let replicas = Replicas(memoryLimitBytes: 8 << 20)
         let large = SetRequest(key: [1], value: Array(repeating: 1, count: 400_000))

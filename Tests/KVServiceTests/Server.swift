@@ -101,6 +101,27 @@ final class Server {
         return lastRequestID
     }
 
+    /// Asks for a page as the gRPC port does.
+    func route(_ request: GetShardContentsRequest) -> Pending<GetShardContentsResponse> {
+        lastRequestID += 1
+        let lateCount = handler.lateCount
+        output.clear()
+        request.encoded().withUnsafeBytes { payload in
+            var frame = RequestFrame(
+                method: .getShardContents,
+                requestID: lastRequestID,
+                timeoutMilliseconds: 0,
+                payload: payload
+            )
+            frame.isRouted = true
+            let rest = handler.begin(frame, now: now, output: output)
+            while rest?.step(now: now, output: output) == false {}
+        }
+        connection.owedCount += handler.lateCount - lateCount
+        answers[lastRequestID] = Self.frames(output.bytes).first
+        return Pending(server: self, requestID: lastRequestID)
+    }
+
     /// Nil = it has not come yet.
     func answer(to requestID: UInt32) -> Frame? {
         run()

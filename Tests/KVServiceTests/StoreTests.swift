@@ -6,7 +6,7 @@ import Testing
 
 @testable import KVService
 
-/// Runs and entries, by the tables of docs/replication.md and not by the module's own structs.
+/// Runs and entries, byte by byte and without the module's own structs.
 enum StreamBytes {
     /// An entry without a call that sets a key. It follows the one whose version is less by 1.
     static func entry(_ version: Version, key: [UInt8], value: [UInt8]) -> [UInt8] {
