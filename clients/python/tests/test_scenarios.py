@@ -21,6 +21,6 @@ def test_there_are_scenarios() -> None:
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.stem)
 def test_the_shell_passes(scenario: Path) -> None:
-    command = [str(PLAYER), "--quiet", "--plays=2", str(scenario), "--", sys.executable, "-m", "shardkv", "shell"]
+    command = [str(PLAYER), "--quiet", str(scenario), "--", sys.executable, "-m", "shardkv", "shell"]
     result = subprocess.run(command, capture_output=True, text=True, timeout=240)
     assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
