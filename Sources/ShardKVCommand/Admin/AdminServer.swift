@@ -1,6 +1,6 @@
 import Dispatch
 import Glibc
-import Logging
+package import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
@@ -9,7 +9,7 @@ import Synchronization
 /// Tells machines how the node is, over HTTP: `/healthz`, `/readyz` and `/metrics`. Changes nothing.
 ///
 /// It answers from before the node reads its disk until the process ends.
-final class AdminServer: Sendable {
+package final class AdminServer: Sendable {
     struct Response: Sendable {
         var status: HTTPResponseStatus
         var body: String
@@ -32,7 +32,7 @@ final class AdminServer: Sendable {
     private let read = Mutex<(@Sendable () -> NodeReading)?>(nil)
 
     /// Binds the address and answers from then on.
-    static func start(at address: ListenAddress, logger: Logger) async throws(CommandFailure) -> AdminServer {
+    package static func start(at address: ListenAddress, logger: Logger) async throws(StartFailure) -> AdminServer {
         let admin = AdminServer()
         do {
             let channel = try await ServerBootstrap(group: eventLoopGroup)
@@ -53,7 +53,7 @@ final class AdminServer: Sendable {
             return admin
         } catch {
             let reason = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
-            throw CommandFailure("can't listen at --admin-listen \(address.host):\(address.port): \(reason)")
+            throw StartFailure("can't listen at --admin-listen \(address.host):\(address.port): \(reason)")
         }
     }
 
@@ -65,7 +65,9 @@ final class AdminServer: Sendable {
         oldest?.close(promise: nil)
     }
 
-    /// From now on the answers tell of the node that `read` reads.
+    /// From now on the answers tell of this node.
+    package func show(_ server: NodeServer) { show { server.reading } }
+
     func show(_ read: @escaping @Sendable () -> NodeReading) { self.read.withLock { $0 = read } }
 
     /// - Parameter completion: is called once, on any thread.

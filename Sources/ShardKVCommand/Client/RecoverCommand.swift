@@ -107,9 +107,10 @@ struct RecoverCommand: AsyncParsableCommand {
         tls: TLSOptions? = nil
     ) async throws(CommandFailure) -> NodeConnections {
         let name = "an operator"
-        let membership = try await Membership.join(registry: registry, mapPath: path, map: map, node: name)
+        let membership: Membership
         let identity: ClusterIdentity
         do throws(RegistryError) {
+            membership = try await Membership.join(openRegistry: registry.open, mapPath: path, map: map, node: name)
             identity = try await membership.identity(shardCount: nil).unlocked(by: fileSecret)
         } catch {
             throw CommandFailure(error.message)

@@ -19,8 +19,13 @@ struct MapDestination {
             }
             return MapDestination(path: path, registry: nil)
         }
-        let membership = try await Membership.join(registry: registry, mapPath: path, map: map, node: "an operator")
         do throws(RegistryError) {
+            let membership = try await Membership.join(
+                openRegistry: registry.open,
+                mapPath: path,
+                map: map,
+                node: "an operator"
+            )
             let identity = try await membership.identity(shardCount: nil)
             return MapDestination(path: path, registry: (MapPublisher(membership), identity.shardCount))
         } catch { throw CommandFailure(error.message) }

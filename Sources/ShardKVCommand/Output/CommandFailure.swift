@@ -20,14 +20,3 @@ struct CommandFailure: Error, CustomStringConvertible {
     /// What standard error shows: one line, whatever a peer put into its message.
     var line: String { "error: \(message.onOneLine)" }
 }
-
-extension String {
-    /// Control characters replaced by spaces, so that a message can neither add lines nor steer a terminal.
-    var onOneLine: String {
-        String(
-            String.UnicodeScalarView(
-                unicodeScalars.map { $0.value < 0x20 || (0x7f...0x9f).contains($0.value) ? " " : $0 }
-            )
-        )
-    }
-}

@@ -1,13 +1,13 @@
 import KVSecurity
 import KVService
-import KVSharding
-import KVTransport
+package import KVSharding
+package import KVTransport
 import KVWire
 
 /// Connections of who knows the cluster's secret: it and the server prove that to each other.
 extension ConnectionOptions {
     /// - Parameter node: the name that the other side sees.
-    init(memberOf cluster: ClusterIdentity, node: String, process: UInt64) {
+    package init(memberOf cluster: ClusterIdentity, node: String, process: UInt64) {
         self.init()
         let secret = ClusterSecret(cluster.secret)
         welcome = { name, hello throws(RPCError) in

@@ -27,7 +27,7 @@ struct DataDirectory: Sendable {
         pool: MemoryPool,
         shardCount: Int,
         _ logger: Logger
-    ) throws(CommandFailure) -> DataDirectory {
+    ) throws(StartFailure) -> DataDirectory {
         do throws(LogError) {
             let disk = try disk(path)
             let recovery = try Recovery(disk: disk, identity: LogIdentity(cluster: cluster, node: node))
@@ -37,7 +37,7 @@ struct DataDirectory: Sendable {
             logger.info("read \(count) records from \(path)")
             for fault in report.faults { logger.error("\(path): \(fault)") }
             return DataDirectory(log: try start(recovery), found: found)
-        } catch { throw CommandFailure("\(node) can't use its data directory \(path): \(error)") }
+        } catch { throw StartFailure("\(node) can't use its data directory \(path): \(error)") }
     }
 
     private static func disk(_ path: String) throws(LogError) -> FileDisk {

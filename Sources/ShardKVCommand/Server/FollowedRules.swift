@@ -14,7 +14,7 @@ struct FollowedRules {
     let rules: AccessRules
     private var seen: FileSnapshot.Identity?
 
-    init(path: String) throws(CommandFailure) {
+    init(path: String) throws(StartFailure) {
         self.path = path
         seen = FileSnapshot.Identity(path: path)
         rules = AccessRules(try Self.load(path))
@@ -25,14 +25,18 @@ struct FollowedRules {
         let identity = FileSnapshot.Identity(path: path)
         if identity == seen { return .none }
         seen = identity
-        do throws(CommandFailure) {
+        do throws(StartFailure) {
             rules.replace(with: try Self.load(path))
             return .loaded
         } catch { return .refused(error.message) }
     }
 
-    private static func load(_ path: String) throws(CommandFailure) -> AccessList {
-        let text = try TokenFile.read(path)
-        do throws(AccessList.Fault) { return try AccessList(text) } catch { throw CommandFailure("\(path): \(error)") }
+    private static func load(_ path: String) throws(StartFailure) -> AccessList {
+        let text: String
+        do throws(ShardMapError) { text = String(decoding: try FileSnapshot(path: path).content, as: UTF8.self) } catch
+        {
+            throw StartFailure(error.summary)
+        }
+        do throws(AccessList.Fault) { return try AccessList(text) } catch { throw StartFailure("\(path): \(error)") }
     }
 }

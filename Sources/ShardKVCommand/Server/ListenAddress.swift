@@ -1,17 +1,9 @@
-import ArgumentParser
-import KVSharding
+/// Where a port listens. Port 0 = any free one.
+package struct ListenAddress: Hashable, Sendable {
+    package let host: String
+    package let port: UInt16
 
-/// `HOST:PORT`; an IPv6 address stands in brackets, `[::1]:9000`. Port 0 = any free one.
-struct ListenAddress: Hashable, Sendable, ExpressibleByArgument {
-    let host: String
-    let port: UInt16
-
-    init?(argument: String) {
-        guard let address = NodeAddress(parsing: argument) else { return nil }
-        self.init(host: address.host, port: UInt16(address.port))
-    }
-
-    init(host: String, port: UInt16) {
+    package init(host: String, port: UInt16) {
         self.host = host
         self.port = port
     }

@@ -1,13 +1,13 @@
-import KVRegistry
-import KVSharding
+package import KVRegistry
+package import KVSharding
 import Synchronization
 
 /// Puts the map of a followed file in force for the whole cluster, where the file says something new.
 ///
 /// The registry keeps what the maps before it said. So a server that starts with an old copy of the file changes
 /// nothing, while a change that somebody makes under a running server counts, whatever it says.
-actor MapPublisher {
-    enum Outcome: Equatable {
+package actor MapPublisher {
+    package enum Outcome: Equatable {
         /// It is in force, or was already.
         case inForce
         /// An earlier map, or a copy with other addresses; not an error, and without effect.
@@ -19,10 +19,10 @@ actor MapPublisher {
 
     private let membership: Membership
 
-    init(_ membership: Membership) { self.membership = membership }
+    package init(_ membership: Membership) { self.membership = membership }
 
     /// - Parameter isChange: the file was changed while this server followed it.
-    func publish(_ map: ShardMap, isChange: Bool, shardCount: Int) async throws(RegistryError) -> Outcome {
+    package func publish(_ map: ShardMap, isChange: Bool, shardCount: Int) async throws(RegistryError) -> Outcome {
         if map.numShards != shardCount {
             return .refused(
                 "numShards is \(map.numShards), and the cluster has \(shardCount) shards, which never changes: write the data to a new cluster"

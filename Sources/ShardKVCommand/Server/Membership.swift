@@ -1,24 +1,24 @@
-import KVRegistry
-import KVSharding
+package import KVRegistry
+package import KVSharding
 
 /// How a server becomes a part of its cluster: through the registry, where all of its servers meet.
-struct Membership {
-    let registry: any Registry
+package struct Membership: Sendable {
+    package let registry: any Registry
     let node: String
-    let process: UInt64
+    package let process: UInt64
 
-    /// The registry that the option names; without it, that of the shard map's file on this machine.
-    static func join(
-        registry options: RegistryOptions,
+    /// - Parameter openRegistry: returns nil for the registry of the shard map's file on this machine.
+    package static func join(
+        openRegistry: () throws(RegistryError) -> (any Registry)?,
         mapPath: String,
         map: ShardMap?,
         node: String
-    ) async throws(CommandFailure) -> Membership {
+    ) async throws(RegistryError) -> Membership {
         // Exact as a number of JSON everywhere.
         let process = UInt64.random(in: 1..<1 << 53)
         do throws(RegistryError) {
             let registry: any Registry
-            if let named = try options.open() {
+            if let named = try openRegistry() {
                 registry = named
             } else {
                 if let map, let remote = map.nodes.values.first(where: { !$0.isLocal }) {
@@ -36,11 +36,11 @@ struct Membership {
             }
             try await registry.begin(process: process, node: node)
             return Membership(registry: registry, node: node, process: process)
-        } catch { throw CommandFailure("\(node) can't join its cluster: \(error.message)") }
+        } catch { throw RegistryError(.unusable, "\(node) can't join its cluster: \(error.message)") }
     }
 
     /// The cluster's identity, which its first server writes.
-    func identity(shardCount: Int?, fileSecret: String? = nil) async throws(RegistryError) -> ClusterIdentity {
+    package func identity(shardCount: Int?, fileSecret: String? = nil) async throws(RegistryError) -> ClusterIdentity {
         while true {
             let entry = try await entry("cluster")
             if let entry {

@@ -1,14 +1,14 @@
 import KVCore
 import KVGRPC
 import KVLog
-import KVRegistry
-import KVService
+package import KVRegistry
+package import KVService
 import KVSharding
 import KVStorage
-import KVServer
+package import KVServer
 import KVTransport
 import KVWire
-import Logging
+package import Logging
 import NIOCore
 import NIOPosix
 import ServiceLifecycle
@@ -16,28 +16,34 @@ import Synchronization
 
 /// One node as a process runs it: the service, its sockets, the shard map's file, the registry, and the clock that
 /// drives them.
-final class NodeServer: Service {
-    struct Configuration: Sendable {
-        var shardMapPath: String
-        var node: String
-        var registry: RegistryOptions
-        var grpcListen: ListenAddress?
-        var security: ServerSecurity
+package final class NodeServer: Service {
+    package struct Configuration: Sendable {
+        let shardMapPath: String
+        let node: String
+        let version: String
+        let security: ServerSecurity
+        /// Returns nil for the registry of the shard map's file on this machine.
+        package var openRegistry: @Sendable () throws(RegistryError) -> (any Registry)? = { nil }
+        package var grpcListen: ListenAddress?
         /// Nil = the registry has the cluster's secret.
-        var fileSecret: String?
-        var threadCount: Int
-        var maxWait: Duration
-        var limits: Limits
+        package var fileSecret: String?
+        /// The loops' threads and limits. The listeners follow from the shard map and from `security`.
+        package var loops = ServerConfiguration(listeners: [])
         /// 0 = no limit.
-        var maxRecordBytes: Int
-        var maxConnectionBytes: Int
-        var maxConnections: Int
-        var leastBytesPerSecond: Int
-        var drainTimeout: Duration
-        var copyOptions: Node.CopyOptions
-        var dataDirectory: String?
-        var isDurableByDefault = false
-        var ablations: Ablations = []
+        package var maxRecordBytes = 0
+        package var drainTimeout = Duration.zero
+        package var copyOptions = Node.CopyOptions()
+        package var dataDirectory: String?
+        package var isDurableByDefault = false
+        package var ablations: Ablations = []
+
+        /// - Parameter version: of the program.
+        package init(shardMapPath: String, node: String, version: String, security: ServerSecurity) {
+            self.shardMapPath = shardMapPath
+            self.node = node
+            self.version = version
+            self.security = security
+        }
     }
 
     private static let eventLoopGroup = MultiThreadedEventLoopGroup.singleton
@@ -62,18 +68,18 @@ final class NodeServer: Service {
     private let revision: UInt64
 
     /// Joins the cluster, binds the address and starts to answer.
-    static func start(_ configuration: Configuration, logger: Logger) async throws(CommandFailure) -> NodeServer {
+    package static func start(_ configuration: Configuration, logger: Logger) async throws(StartFailure) -> NodeServer {
         var file = ShardMapFile(path: configuration.shardMapPath)
         let (map, fault) = firstLook(&file)
-        let membership = try await Membership.join(
-            registry: configuration.registry,
-            mapPath: configuration.shardMapPath,
-            map: map,
-            node: configuration.node
-        )
         do throws(RegistryError) {
+            let membership = try await Membership.join(
+                openRegistry: configuration.openRegistry,
+                mapPath: configuration.shardMapPath,
+                map: map,
+                node: configuration.node
+            )
             return try await NodeServer(configuration, logger, membership, file, map, fault)
-        } catch { throw CommandFailure(error.message) }
+        } catch { throw StartFailure(error.message) }
     }
 
     private static func firstLook(_ file: inout ShardMapFile) -> (ShardMap?, String?) {
@@ -149,9 +155,9 @@ final class NodeServer: Service {
             name: configuration.node,
             process: membership.process,
             cluster: identity,
-            limits: configuration.limits,
+            limits: configuration.loops.limits,
             pool: pool,
-            serverVersion: RootCommand.Version.current,
+            serverVersion: configuration.version,
             registry: membership.registry.location,
             times: times,
             copyOptions: configuration.copyOptions,
@@ -182,7 +188,7 @@ final class NodeServer: Service {
         _ logger: Logger
     ) throws(RegistryError) -> DataDirectory? {
         guard let path = configuration.dataDirectory else { return nil }
-        do throws(CommandFailure) {
+        do throws(StartFailure) {
             return try DataDirectory.open(
                 path,
                 cluster: cluster.name,
@@ -202,20 +208,13 @@ final class NodeServer: Service {
         _ dialer: Dialer
     ) -> EpollServer {
         let address = ListenAddress(host: address.host, port: UInt16(address.port))
-        var serverConfiguration = ServerConfiguration(
-            listeners: configuration.security.listeners(at: address),
-            threadCount: configuration.threadCount,
-            limits: configuration.limits
-        )
+        var serverConfiguration = configuration.loops
+        serverConfiguration.listeners = configuration.security.listeners(at: address)
         if let address = configuration.grpcListen {
             var listener = configuration.security.bestListener(at: address)
             listener.translator = GRPCPort()
             serverConfiguration.listeners.append(listener)
         }
-        serverConfiguration.maxWaitMilliseconds = UInt64(configuration.maxWait / .milliseconds(1))
-        serverConfiguration.memoryBudgetBytes = configuration.maxConnectionBytes
-        serverConfiguration.maxConnections = configuration.maxConnections
-        serverConfiguration.leastBytesPerSecond = configuration.leastBytesPerSecond
         guard let rules = configuration.security.rules?.rules else {
             return EpollServer(configuration: serverConfiguration, logger: logger, dialer: dialer) { _, answers in
                 node.makeHandler(answers: answers)
@@ -266,7 +265,7 @@ final class NodeServer: Service {
 
     // MARK: Service
 
-    func run() async throws {
+    package func run() async throws {
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
                 await self.repeatEvery(Self.tickMilliseconds) {

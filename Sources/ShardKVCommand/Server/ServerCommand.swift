@@ -1,6 +1,7 @@
 public import ArgumentParser
 import Glibc
 import KVCore
+import KVRegistry
 public import KVService
 import KVServer
 public import Logging
@@ -117,8 +118,6 @@ struct ServerCommand: AsyncParsableCommand {
     #if ABLATIONS
         @Option(help: .hidden)
         var unsafeOff: [Ablation] = []
-    #else
-        private var unsafeOff: [Ablation] { [] }
     #endif
 
     @Option(help: "trace, debug, info, notice, warning, error or critical.")
@@ -155,30 +154,8 @@ struct ServerCommand: AsyncParsableCommand {
         warnOfOpenFiles(logger)
         var admin: AdminServer?
         if let adminListen { admin = try await AdminServer.start(at: adminListen, logger: logger) }
-        let server = try await NodeServer.start(
-            .init(
-                shardMapPath: shardmap,
-                node: node,
-                registry: registry,
-                grpcListen: grpcListen,
-                security: try ServerSecurity(security, node: node),
-                fileSecret: try secret.read(),
-                threadCount: threads,
-                maxWait: maxWait,
-                limits: limits,
-                maxRecordBytes: maxMemory.bytes == 0 ? 0 : maxMemory.bytes - connectionBytes,
-                maxConnectionBytes: connectionBytes,
-                maxConnections: maxConnections ?? OpenFileLimit.maxConnections,
-                leastBytesPerSecond: minClientRate.bytes,
-                drainTimeout: drainTimeout,
-                copyOptions: copyOptions,
-                dataDirectory: dataDir,
-                isDurableByDefault: durability == .durable,
-                ablations: Ablations(unsafeOff)
-            ),
-            logger: logger
-        )
-        admin?.show { server.reading }
+        let server = try await NodeServer.start(configuration(), logger: logger)
+        admin?.show(server)
         let group = ServiceGroup(
             configuration: .init(
                 services: [.init(service: server, successTerminationBehavior: .gracefullyShutdownGroup)],
@@ -213,10 +190,30 @@ extension ServerCommand {
         return min(max(maxMemory.bytes / 8, limits.maxPayloadBytes), maxMemory.bytes / 2)
     }
 
-    private var copyOptions: Node.CopyOptions {
-        var options = Node.CopyOptions()
-        options.bytesPerSecond = copyRate.bytes
-        return options
+    private func configuration() throws -> NodeServer.Configuration {
+        var server = NodeServer.Configuration(
+            shardMapPath: shardmap,
+            node: node,
+            version: RootCommand.Version.current,
+            security: try security.load(node: node)
+        )
+        server.openRegistry = { [registry] () throws(RegistryError) in try registry.open() }
+        server.grpcListen = grpcListen
+        server.fileSecret = try secret.read()
+        server.loops = ServerConfiguration(listeners: [], threadCount: threads, limits: limits)
+        server.loops.maxWaitMilliseconds = UInt64(maxWait / .milliseconds(1))
+        server.loops.memoryBudgetBytes = connectionBytes
+        server.loops.maxConnections = maxConnections ?? OpenFileLimit.maxConnections
+        server.loops.leastBytesPerSecond = minClientRate.bytes
+        server.maxRecordBytes = maxMemory.bytes == 0 ? 0 : maxMemory.bytes - connectionBytes
+        server.drainTimeout = drainTimeout
+        server.copyOptions.bytesPerSecond = copyRate.bytes
+        server.dataDirectory = dataDir
+        server.isDurableByDefault = durability == .durable
+        #if ABLATIONS
+            server.ablations = Ablations(unsafeOff)
+        #endif
+        return server
     }
 }
 

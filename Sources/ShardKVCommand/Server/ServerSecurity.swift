@@ -1,10 +1,21 @@
-import KVSecurity
+package import KVSecurity
 import KVServer
 
 /// What a server does about security, once its files are read.
-struct ServerSecurity: Sendable {
+package struct ServerSecurity: Sendable {
+    /// The listener without TLS.
+    package enum PlainListener: Hashable, Sendable {
+        case none
+        case at(ListenAddress)
+    }
+
+    /// How a cluster goes over to TLS while it runs, one server after the other.
+    package enum TLSMode: String, CaseIterable, Sendable {
+        case allow, prefer, require
+    }
+
     /// The listener without TLS; nil = at the node's address.
-    var plain: ServerSecurityOptions.PlainListener?
+    var plain: PlainListener?
     /// Nil = the server speaks no TLS.
     var credentials: TLSCredentials?
     /// What it shows other servers, and expects of them.
@@ -18,22 +29,30 @@ struct ServerSecurity: Sendable {
     /// It was told the CA of the other servers; otherwise it trusts the system's.
     var hasAuthority = false
     var isInsecure = false
-    var mode = ServerSecurityOptions.TLSMode.require
+    var mode = TLSMode.require
 
-    init(_ options: ServerSecurityOptions, node: String) throws(CommandFailure) {
-        plain = options.listen
-        tlsListen = options.tlsListen
-        isInsecure = options.insecure
-        mode = options.tlsMode
-        if let path = options.tokens { rules = try FollowedRules(path: path) }
-        knowsCallers = options.tokens != nil || options.tlsCa != nil
-        hasAuthority = options.tlsCa != nil
-        guard let certificate = options.tlsCertificate else { return }
-        let files = TLSFiles(certificate: certificate, key: options.tlsKey, authorities: options.tlsCa)
+    /// - Parameter files: nil = the server speaks no TLS.
+    package init(
+        node: String,
+        plain: PlainListener?,
+        tlsListen: ListenAddress?,
+        files: TLSFiles?,
+        mode: TLSMode,
+        tokensPath: String?,
+        isInsecure: Bool
+    ) throws(StartFailure) {
+        self.plain = plain
+        self.tlsListen = tlsListen
+        self.isInsecure = isInsecure
+        self.mode = mode
+        if let tokensPath { rules = try FollowedRules(path: tokensPath) }
+        hasAuthority = files?.authorities != nil
+        knowsCallers = tokensPath != nil || hasAuthority
+        guard let files else { return }
         do throws(TLSError) {
-            credentials = try TLSCredentials(files, role: .server(needsCertificate: options.tokens == nil), node: node)
+            credentials = try TLSCredentials(files, role: .server(needsCertificate: tokensPath == nil), node: node)
             peerCredentials = try TLSCredentials(files, role: .client, node: node)
-        } catch { throw CommandFailure(error.description) }
+        } catch { throw StartFailure(error.description) }
     }
 
     /// Where a node listens whose address in the shard map is `address`.
@@ -67,7 +86,7 @@ struct ServerSecurity: Sendable {
     /// The nodes' addresses in the shard map speak TLS, and so does this server to the others.
     var isMapSecure: Bool {
         mode != .allow && credentials != nil
-            && (tlsListen == nil || plain == ServerSecurityOptions.PlainListener.none)
+            && (tlsListen == nil || plain == PlainListener.none)
     }
 
     /// What to do where a server refuses to listen beyond its machine.

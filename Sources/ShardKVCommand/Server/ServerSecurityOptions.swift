@@ -3,29 +3,13 @@ import KVSecurity
 
 /// Where a server listens, and how it and its callers prove who they are.
 struct ServerSecurityOptions: ParsableArguments {
-    /// The listener without TLS.
-    enum PlainListener: Hashable, Sendable, ExpressibleByArgument {
-        case none
-        case at(ListenAddress)
-
-        init?(argument: String) {
-            if argument == "none" {
-                self = .none
-            } else if let address = ListenAddress(argument: argument) {
-                self = .at(address)
-            } else {
-                return nil
-            }
-        }
-    }
-
     @Option(
         help: ArgumentHelp(
             "Listen here instead of at the node's address in the shard map; none = only at --tls-listen.",
             valueName: "host:port"
         )
     )
-    var listen: PlainListener?
+    var listen: ServerSecurity.PlainListener?
 
     @Option(
         help: ArgumentHelp(
@@ -57,18 +41,13 @@ struct ServerSecurityOptions: ParsableArguments {
     )
     var tlsCa: String?
 
-    /// How a cluster goes over to TLS while it runs, one server after the other.
-    enum TLSMode: String, ExpressibleByArgument, CaseIterable, Sendable {
-        case allow, prefer, require
-    }
-
     @Option(
         help: """
             For moving a running cluster to TLS. allow = accept both, connect without TLS; prefer = accept both, \
             connect with TLS; require = TLS only.
             """
     )
-    var tlsMode = TLSMode.require
+    var tlsMode = ServerSecurity.TLSMode.require
 
     @Option(
         help: ArgumentHelp(
@@ -90,12 +69,27 @@ struct ServerSecurityOptions: ParsableArguments {
     @Flag(help: "Serve other machines without TLS, or without tokens.")
     var insecure = false
 
+    /// Reads the files.
+    func load(node: String) throws(StartFailure) -> ServerSecurity {
+        try ServerSecurity(
+            node: node,
+            plain: listen,
+            tlsListen: tlsListen,
+            files: tlsCertificate.map { TLSFiles(certificate: $0, key: tlsKey, authorities: tlsCa) },
+            mode: tlsMode,
+            tokensPath: tokens,
+            isInsecure: insecure
+        )
+    }
+
     func validate() throws {
         guard tlsCertificate == nil else { return }
         if tlsKey != nil { throw ValidationError("--tls-key needs --tls-certificate FILE") }
         if tlsCa != nil { throw ValidationError("--tls-ca needs --tls-certificate FILE") }
         if tlsMode != .require { throw ValidationError("--tls-mode needs --tls-certificate FILE") }
         if tlsListen != nil { throw ValidationError("--tls-listen needs --tls-certificate FILE") }
-        if listen == PlainListener.none { throw ValidationError("--listen none needs --tls-certificate FILE") }
+        if listen == ServerSecurity.PlainListener.none {
+            throw ValidationError("--listen none needs --tls-certificate FILE")
+        }
     }
 }
