@@ -112,16 +112,29 @@ let package = Package(
             swiftSettings: settings
         ),
         .target(name: "ShardKVTesting", dependencies: ["ShardKV"], swiftSettings: settings),
+        // Assembles a server: membership, data directory, ports, drain.
+        .target(
+            name: "ShardKVServer",
+            dependencies: [
+                "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVLog",
+                "KVService", "KVServer", "KVTransport", "KVGRPC",
+                .product(name: "Logging", package: "swift-log"),
+                .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
+                .product(name: "NIOPosix", package: "swift-nio"),
+                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
+            ],
+            swiftSettings: settings
+        ),
         .executableTarget(
             name: "ShardKVCommand",
             dependencies: [
                 "CEdit", "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVLog",
-                "KVService", "KVServer", "KVClient", "KVTransport", "KVGRPC", "ShardKV",
+                "KVService", "KVServer", "KVClient", "KVTransport", "ShardKV", "ShardKVServer",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
@@ -315,7 +328,7 @@ let package = Package(
         .testTarget(
             name: "ShardKVCommandTests",
             dependencies: [
-                "KVCore", "KVLog", "KVService", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand",
+                "KVCore", "KVLog", "KVService", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVServer",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             swiftSettings: settings
@@ -356,7 +369,7 @@ let package = Package(
 
 // A release build has the switches only on request. Few targets ask for them, so few are built again.
 if Context.environment["SHARDKV_ABLATIONS"] == "1" {
-    let names = ["KVLog", "KVService", "ShardKVCommand", "Simulation", "Simulate", "Chaos"]
+    let names = ["KVLog", "KVService", "ShardKVServer", "ShardKVCommand", "Simulation", "Simulate", "Chaos"]
     for target in package.targets where names.contains(target.name) || target.isTest {
         target.swiftSettings = settings + [.define("ABLATIONS", .when(configuration: .release))]
     }

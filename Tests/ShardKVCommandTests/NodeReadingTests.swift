@@ -4,7 +4,7 @@ import KVWire
 import Synchronization
 import Testing
 
-@testable import ShardKVCommand
+@testable import ShardKVServer
 
 @Suite struct NodeReadingTests {
     private func reading(

@@ -1,5 +1,6 @@
 import ArgumentParser
 import KVSharding
+package import ShardKVServer
 
 extension ListenAddress: ExpressibleByArgument {
     /// `HOST:PORT`; an IPv6 address stands in brackets, `[::1]:9000`.

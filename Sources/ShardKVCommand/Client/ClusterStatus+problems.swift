@@ -1,6 +1,7 @@
 import KVService
 import KVSharding
 import KVWire
+import ShardKVServer
 
 /// What is wrong with the cluster, the worst first, each with its cause and the command that helps.
 extension ClusterStatus {

@@ -1,5 +1,6 @@
 import KVSharding
 import KVWire
+import ShardKVServer
 
 /// What every node of a shard map said when it was asked.
 struct ClusterStatus {

@@ -6,6 +6,7 @@ import KVTransport
 import KVWire
 import NIOPosix
 import ShardKV
+import ShardKVServer
 
 struct RecoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

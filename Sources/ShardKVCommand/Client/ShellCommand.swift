@@ -1,5 +1,6 @@
 import ArgumentParser
 import ShardKV
+import ShardKVServer
 
 struct ShellCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -2,6 +2,7 @@ import ArgumentParser
 import KVSharding
 import KVWire
 import ShardKV
+import ShardKVServer
 
 /// What the commands have in common that put a new shard map in force.
 struct MapChange: ParsableArguments {

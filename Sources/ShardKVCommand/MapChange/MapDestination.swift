@@ -1,6 +1,7 @@
 import Glibc
 import KVRegistry
 import KVSharding
+import ShardKVServer
 
 /// Where a new shard map is written to put it in force: a file that servers follow, their registry, or both.
 struct MapDestination {

@@ -1,5 +1,6 @@
 import ArgumentParser
 import KVSharding
+import ShardKVServer
 
 extension ShardMapCommand {
     struct Publish: AsyncParsableCommand {

@@ -1,3 +1,5 @@
+import ShardKVServer
+
 /// Ends the command: one line on standard error, then the exit code.
 struct CommandFailure: Error, CustomStringConvertible {
     /// 0 = done, 1 = not found (or, from `stress`, a wrong answer), 2 and above = an error.

@@ -7,6 +7,7 @@ import KVServer
 public import Logging
 import ServiceLifecycle
 import ShardKV
+import ShardKVServer
 import UnixSignals
 
 struct ServerCommand: AsyncParsableCommand {

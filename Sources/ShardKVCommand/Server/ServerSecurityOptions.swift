@@ -1,5 +1,6 @@
 import ArgumentParser
 import KVSecurity
+import ShardKVServer
 
 /// Where a server listens, and how it and its callers prove who they are.
 struct ServerSecurityOptions: ParsableArguments {
