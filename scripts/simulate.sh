@@ -11,7 +11,7 @@
 #
 # --jobs J histories run at a time, --disks gives disks and power cuts to all of them, --verbose tells everything that
 # happens, --unsafe-off RULE makes the servers break a rule. --each-rule leaves out one rule after the other and exits
-# with 1 if the check does not notice it in N histories. It skips the rules that have a story of their own.
+# with 1 if the check does not notice it in N histories. It skips the rules that only a story needs.
 #
 # The last line has the seeds and the counts of operations, faults and violations. A history with a violation prints its
 # seed, and the exit code is 1. --result adds a line to a page of docs/results.

@@ -23,7 +23,7 @@ struct SimulateCommand: AsyncParsableCommand {
     @Option(help: "A rule that the servers are to break.")
     var unsafeOff: [Ablation] = []
 
-    @Flag(help: "Leave out each rule in turn until the check notices it, in so many histories at most.")
+    @Flag(help: "Leave out each common rule in turn until the check notices it, in so many histories at most.")
     var eachRule = false
 
     @Flag(help: "Every history has nodes with disks, and power cuts.")
@@ -72,15 +72,15 @@ struct SimulateCommand: AsyncParsableCommand {
         if !bad.isEmpty { throw ExitCode(1) }
     }
 
-    /// Random histories seldom need these. Tests/SimulationTests has a schedule for each that fails without it.
-    private static let rulesWithStories: Set<Ablation> = [
-        .lease, .sentAt, .twins, .wait, .newWait, .regrant, .copyView, .kept, .diskIncarnation, .tombstones, .admission,
+    /// Random histories often need these. Tests/SimulationTests has a story for each other rule.
+    private static let commonRules: [Ablation] = [
+        .membership, .holdWrite, .holdRead, .callTable, .witnessRead, .replay, .gather, .inOrder,
     ]
 
-    /// The checker is checked: it has to notice servers that break any rule.
+    /// The checker is checked: it has to notice servers that break a rule.
     private func leaveOutEachRule() async throws {
         var missed: [String] = []
-        for rule in Ablation.allCases where !Self.rulesWithStories.contains(rule) {
+        for rule in Self.commonRules {
             var count = 0
             var found: SimulatedHistory.Report?
             await forEachHistory(without: [rule]) { report in

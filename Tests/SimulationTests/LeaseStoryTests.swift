@@ -1,4 +1,5 @@
 import KVService
+import KVSharding
 import Simulation
 import Testing
 
@@ -43,23 +44,32 @@ import Testing
         #expect(isN2Stale(cluster, afterViews: 1) == (rule != nil))
     }
 
-    /// R8: n3 joins, becomes a member and drops n2, whose last grant of n3 has expired.
-    @Test(arguments: [nil, Ablation.newWait]) func aNewMemberWaitsForOthersGrants(without rule: Ablation?) throws {
-        let cluster = try cluster(["n1", "n2"], ["n1", "n2", "n3"], without: rule)
+    /// R8, S9: n3 must not drop n2 while n2 has a lease that needs no grant of n3.
+    @Test func aNodeBecomesNoMemberBeforeAllKnowOfIt() throws {
+        let cluster = try cluster(["n1", "n2"], ["n1", "n2", "n3"], without: nil)
         cluster.network.refused = [Link("n2", "n3")]
         cluster.run(milliseconds: 1100)
         cutOffN2(cluster)
         cluster.network.refused.insert(Link("n3", "n2"))
         cluster.publish(try makeMap([["n1", "n2", "n3"]]))
-        #expect(isN2Stale(cluster, afterViews: 3) == (rule != nil))
+        #expect(cluster.run(atMost: 5000) { cluster.view(of: 1)?.member("n3") != nil })
+        #expect(cluster.view(of: 1)?.member("n2") == nil && !isN2Stale(cluster, afterViews: 0))
     }
 
-    /// R9: n1 does not hear that n2 joins, and goes on alone.
+    /// R9: n1 does not hear that n2 joins, and goes on alone for a while.
     @Test(arguments: [nil, Ablation.copyView]) func aCopyComesFromAMemberThatKnowsOfIt(without rule: Ablation?) throws {
         let cluster = try cluster(["n1"], ["n1", "n2"], without: rule)
         cluster.registry.cutOff = ["n1"]
-        cluster.network.refused = [Link("n1", "n2")]
-        cluster.publish(try makeMap([["n1", "n2"]]))
-        #expect(isN2Stale(cluster, afterViews: 1) == (rule != nil))
+        cluster.network.holds = { $0.isAnswer && $0.link.to == "n1" }
+        let map = try makeMap([["n1", "n2"]])
+        cluster.publish(map)
+        cluster.run(milliseconds: 200)
+        #expect(cluster.set("key", "new", on: "n1") == "done")
+        cluster.registry.cutOff = []
+        cluster.publish(map)
+        cluster.release()
+        #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
+        cluster.run(milliseconds: 1000)
+        #expect(cluster.get("key", on: "n2") == (rule == nil ? "new" : "old"))
     }
 }

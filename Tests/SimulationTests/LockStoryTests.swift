@@ -1,5 +1,6 @@
 import KVCore
 import KVService
+import KVSharding
 import KVWire
 import Simulation
 import Testing
@@ -17,6 +18,10 @@ import Testing
     @Test func aLateAnswerOfADroppedReplicaTakesNoLock() throws {
         let story = try Story(["n1", "n2", "n3"])
         let cluster = story.cluster
+        let owners = [1: story.members]
+        cluster.publish(try ShardMap(numShards: 1, minMembers: 1, nodes: story.map.nodes, members: owners))
+        cluster.run(milliseconds: 100)
+        cluster.registry.cutOff = ["n3"]
         let (first, second) = (acquire(story, for: 1), acquire(story, for: 2))
         story.hold(.store, to: "n2")
         #expect(story.ask(first, "n1").result == nil)
@@ -24,7 +29,7 @@ import Testing
         var hasAsked = false
         cluster.network.holds = { packet in
             if packet.method == .gather { hasAsked = true }
-            return packet.link.from == "n1" || hasAsked && packet.isAnswer && packet.link == Link("n3", "n2")
+            return packet.link.from == "n1" || hasAsked && packet.link == Link("n3", "n2")
         }
         story.waitForMembers(["n2"])
         #expect(cluster.write(second, on: "n2") == "done")

@@ -26,13 +26,18 @@ struct Story {
         isLocal: Bool = false,
         _ configure: (SimulatedCluster) -> Void = { _ in }
     ) throws {
-        (cluster, map) = try makeCluster([owners], owners + others, isLocal: isLocal) {
+        map = try makeMap([owners])
+        (cluster, _) = try makeCluster([[owners[0]]], owners + others, isLocal: isLocal) {
             $0.ablations = rule.map { [$0] } ?? []
             $0.network.conditions.delayMilliseconds = 1...1
             $0.registry.delayMilliseconds = 1...1
             configure($0)
         }
-        waitForMembers(owners)
+        // They join one after the other, so that they are members in this order.
+        for count in 1...owners.count {
+            cluster.publish(try makeMap([Array(owners.prefix(count))]))
+            waitForMembers(Array(owners.prefix(count)))
+        }
         cluster.run(milliseconds: 2000)
     }
 

@@ -78,6 +78,13 @@ import Testing
         #expect((cluster.get("key", on: "n2") == "old") == isRuleOff, "\(cluster.events.joined(separator: "\n"))")
     }
 
+    /// R1
+    @Test(arguments: [nil, Ablation.membership]) func aStrangerCallsNoMethodForServers(without rule: Ablation?) throws {
+        let story = try Story(["n1"], without: rule)
+        story.ask(PassOnRequest(story.request("key", "a stranger's")), "n1")
+        #expect((story.cluster.get("key", on: "n1") == "nothing") == (rule == nil))
+    }
+
     @Test func nodesThatAllEndDoNotWaitForEachOther() throws {
         let (cluster, _) = try makeCluster([["n1", "n2"], ["n2", "n1"]], ["n1", "n2"])
         let nodes = ["n1", "n2"].map { cluster.processes[$0]!.node }

@@ -116,21 +116,20 @@ import Testing
         #expect(seen == [rule == nil ? "held" : "nothing", "held"], story.log)
     }
 
-    /// n2 has copied everything, and becomes a member while a Store is on its way to it.
+    /// The primary must keep its entries until n2 has them, the opening one too.
     @Test(arguments: [nil, Ablation.joiningCounts]) func theCommitWaitsForAJoiningReplica(without rule: Ablation?)
         throws
     {
         let story = try Story(["n1"], others: ["n2"], without: rule)
-        story.cluster.registry.delayMilliseconds = 150...150
-        story.cluster.publish(try makeMap([["n1", "n2"]]))
-        story.waitForJoining("n2")
-        story.cluster.run(milliseconds: 250)
-        story.hold(.store)
-        let set = story.ask(story.request("a", "1"), "n1")
-        let isDone = set.response != nil
-        story.waitForMembers(["n1", "n2"])
-        story.cluster.run(milliseconds: 250)
-        #expect((isDone && story.peek("a", on: "n2") == "nothing") == (rule != nil), story.log)
+        let cluster = story.cluster
+        let map = try makeMap([["n1", "n2"]])
+        cluster.publish(map)
+        cluster.network.holds = { $0.hasEntries }
+        cluster.run(milliseconds: 100)
+        story.ask(story.request("a", "1"), "n1")
+        cluster.release()
+        let isWhole = cluster.run(atMost: 2000) { cluster.isSettled(map) } && cluster.get("a", on: "n2") == "1"
+        #expect(isWhole == (rule == nil), story.log)
     }
 
     /// n2 begins the stream of n4 at an old commit, and dies. Its successor has no entries that old.

@@ -85,20 +85,21 @@ import Testing
             #expect(story.peek("a", on: "n2") == "old" && ends.count == (isRuleOff ? 2 : 1), story.log)
         }
 
-        /// A Set takes effect, but its answer is lost with the shard's call table.
+        /// A Set is on all disks, but its answer is lost with the shard's call table.
         @Test(arguments: [false, true]) func aCallInDoubtIsNotBegunAnew(isRuleOff: Bool) throws {
-            let story = try Story(["n1"]) { $0.hasDisks = true }
+            let story = try Story(both) { $0.hasDisks = true }
             let cluster = story.cluster
             let client = LibraryClient("c1", cluster: cluster, map: story.map, replicatesSets: false)
             if isRuleOff { client.leaveOut(.onlyCopy) }
-            cluster.cut(Link("n1", "c1"), holds: false)
+            cluster.network.holds = { $0.method == .store && $0.isAnswer }
             var end: WriteEnd?
             let request = SetRequest(key: Array("a".utf8), value: Array("1".utf8))
             client.write(request, isDelete: false, timeoutMilliseconds: 20_000) { end = $0 }
-            cluster.run(milliseconds: 50)
+            cluster.run(milliseconds: 150)
+            cluster.network.holds = { $0.link.from == "c1" }
+            story.restart(both)
             #expect(cluster.get("a", on: "n1") == "1" && cluster.set("a", "2", on: "n1") == "done")
-            story.restart(["n1"])
-            cluster.mendAll()
+            cluster.release()
             #expect(cluster.run(atMost: 21_000) { end != nil })
             #expect(cluster.get("a", on: "n1") == (isRuleOff ? "1" : "2") && (end == .unknown) == !isRuleOff)
         }

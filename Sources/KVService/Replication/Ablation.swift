@@ -10,8 +10,6 @@ package enum Ablation: String, Sendable, CaseIterable {
     case twins
     /// R8: a silent member is dropped though it may still read.
     case wait
-    /// R8: a process that has just started takes itself for one that has granted nothing.
-    case newWait = "new-wait"
     /// R8: a replica that is being dropped goes on getting grants.
     case regrant
     /// R9: a joining replica copies from a member that does not know it.
@@ -59,8 +57,6 @@ package enum Ablation: String, Sendable, CaseIterable {
     case gather
     /// S8: a joining replica does not skip to a greater commit.
     case skipAhead = "skip-ahead"
-    /// S8: a joining replica copies before its stream has begun.
-    case streamFirst = "stream-first"
     /// S8: a joining replica removes tombstones.
     case joinerTombstones = "joiner-tombstones"
     /// S9: a joining replica becomes a member as soon as it has all pages.

@@ -147,13 +147,13 @@ extension RPCError {
 }
 
 extension Node {
-    /// S8, S9: a joining replica gets the stream, then the records and the calls, and then catches up.
+    /// S8, S9: a joining replica copies the records and the calls, and then catches up with the stream. The source
+    /// knows its view, so the source has every entry that can still be committed without the joining replica.
     func copy(_ shard: Int, joined: UInt64, from source: String) {
         let copier = ShardCopier(self, shard: shard, from: source, view: joined)
         let losses = diskLosses
         condition.withLock { $0.copies[shard] = CopyProgress(source: source, startedAt: surroundings.now) }
         let pages: [@Sendable (@escaping ShardCopier.Completion) -> Void] = [
-            { copier.wait(until: { !$0.last.isNone || !$0.keeps(.streamFirst) }, $0) },
             { [self] next in
                 guard let log, let found = log.found(shard) else {
                     return copier.copy(ShardCopy(part: .records, view: joined), next)

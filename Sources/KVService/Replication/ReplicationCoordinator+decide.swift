@@ -74,7 +74,7 @@ extension ReplicationCoordinator {
         }
         var waits = false
         for member in view.members where member.node != node {
-            switch fate(of: member, replica) {
+            switch fate(of: member) {
             case .stays: break
             case .waits: waits = true
             case .goes(let isCertain):
@@ -115,15 +115,14 @@ extension ReplicationCoordinator {
     }
 
     /// R8: a replica that may still read is not dropped.
-    private func fate(of member: ShardView.Replica, _ replica: Replica) -> Fate {
+    private func fate(of member: ShardView.Replica) -> Fate {
         if ended.contains(member.process) { return .goes(isCertain: true) }
         guard isOver(member) || isSilent(member.node) else { return .stays }
         if ablations.contains(.wait) { return .goes(isCertain: false) }
-        // What an earlier process of this node may have granted, or others before this node was a member, counts as
-        // this one's.
-        let start = ablations.contains(.newWait) ? 0 : max(startedAt, replica.memberSince) + times.lease
+        // Only this node's own grants count: it became a member after all replicas had taken on a view that names it
+        // (S9), so none of them has a lease without its grant.
         let granted = peerIndex[member.node].map { peers[$0].grantedUntil(member.process) } ?? 0
-        return now >= max(start, granted) ? .goes(isCertain: false) : .waits
+        return now >= granted ? .goes(isCertain: false) : .waits
     }
 
     /// R8: a node that is cut off from most others is probably the faulty one, so it lets them act first.
