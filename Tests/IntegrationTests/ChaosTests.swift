@@ -35,12 +35,11 @@ extension ProcessTests {
         }
 
         /// The checker is checked: servers that break a rule are caught. The simulation does the same for each rule.
-        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
-        func aRuleThatIsLeftOutIsNoticed() async throws {
-            // A history shows it only with luck. Seeds 7, 11, 14 and 15 often do, also on a busy machine.
+        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"), arguments: ["hold-write", "witness-read"])
+        func aRuleThatIsLeftOutIsNoticed(rule: String) async throws {
+            // A history shows it only with luck. The binary must have the switches, as a debug build has.
             let histories = ["--seconds", "8", "--pause", "5", "--seed", "7", "--histories", "12"]
-            let rules = ["--unsafe-off", "versions", "--unsafe-off", "committed"]
-            let result = try await chaos(histories + rules + ["--stop-at-violation"])
+            let result = try await chaos(histories + ["--unsafe-off", rule, "--stop-at-violation"])
             #expect(result.exitCode == 1, "\(result.text) \(result.errors)")
             #expect(result.text.contains("VIOLATION no order explains"), "\(result.text)")
         }

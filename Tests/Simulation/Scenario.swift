@@ -84,6 +84,8 @@ package struct Scenario: Sendable {
     /// The nodes keep their records on disks.
     package var hasDisks = false
     package var series: MapSeries
+    /// The maps' minimum of members; nil = the default.
+    package var minMembers: Int?
     package var ablations: Set<Ablation> = []
 
     package init(seed: UInt64) {
@@ -162,6 +164,7 @@ package struct Scenario: Sendable {
         if random.chance(0.4) { addDisks(power: pause(0.7, 400...3000), trouble: pause(0.3, 400...3000)) }
         rates.twin = pause(0.3, 500...3000)
         rates.restore = pause(0.15, 300...2000)
+        if random.chance(0.5) { minMembers = 1 }
     }
 
     /// The nodes keep their records, and lose their power now and then.
@@ -187,6 +190,7 @@ package struct Scenario: Sendable {
         do throws(ShardMapError) {
             return try ShardMap(
                 numShards: owners.count,
+                minMembers: minMembers,
                 nodes: Dictionary(uniqueKeysWithValues: nodes.map { ($0, NodeAddress(host: $0, port: 1)) }),
                 members: Dictionary(uniqueKeysWithValues: owners.enumerated().map { ($0.offset + 1, $0.element) })
             )
@@ -197,7 +201,8 @@ package struct Scenario: Sendable {
     package var lines: [String] {
         [
             "seed \(seed), \(milliseconds) ms, lease \(leaseMilliseconds) ms, \(nodes.count) nodes, \(shardCount) shards"
-                + (isLocal ? ", one machine" : "") + (hasDisks ? ", with disks" : ""),
+                + (isLocal ? ", one machine" : "") + (hasDisks ? ", with disks" : "")
+                + (minMembers.map { ", at least \($0) members" } ?? ""),
             "\(load)", "smallest clients \(smallestClients.sorted { $0.key < $1.key })",
             "replicating clients \(replicatingClients.sorted())", "\(rates)", "\(network)",
             (standstill.map { "\($0)" } ?? "no standstill") + (hasSmallPages ? ", small pages" : ""),
