@@ -85,7 +85,11 @@ extension ReplicationCoordinator {
                 }
             }
         }
-        next.joining.removeAll { isOver($0) || isSilent($0.node) }
+        for joiner in view.joining where isOver(joiner) || isSilent(joiner.node) {
+            // A process that has just started may join before it has answered this node.
+            let isNew = now < min(replica.learnedAt, peers[peerIndex[joiner.node]!].askedAt) + times.silence
+            if isNew && !isOver(joiner) { waits = true } else { next.joining.removeAll { $0 == joiner } }
+        }
         if replica.mayHandOver, let members = preferredOrder(replica) { next.members = members }
         if !wanted.contains(node), canLeave(next, wanted) {
             if next.members[0].node == node {
