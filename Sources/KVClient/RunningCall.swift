@@ -105,7 +105,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             case .offer(let node, let request):
                 send(request, number, following: nil, now: now / 1000) { answer in
                     let isTaken = (try? answer.get())?.isTaken
-                    // The replica may have a newer view.
+                    // The replica may have a newer view, which the answer to an ordinary Set would not tell.
                     if isTaken == false, let route = try? self.newestRoute() {
                         self.client.refreshView(of: route.shard, from: node)
                     }

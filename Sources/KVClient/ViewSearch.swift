@@ -66,8 +66,7 @@ extension ClusterClient {
         return { self.viewSearch.leave(shard, place) }
     }
 
-    /// Asks a node for a shard's view, unless that was done a moment ago. No call waits for the answer. A replicating
-    /// client needs the exact view, and the primary accepts an ordinary Set with any.
+    /// Asks a node for a shard's view, unless that was done a moment ago. No call waits for the answer.
     func refreshView(of shard: Int, from node: String) {
         guard viewSearch.mayRefresh(shard, now: time.monotonicMilliseconds, interval: attemptMilliseconds) else {
             return

@@ -22,6 +22,7 @@ package enum WriteOutcome: Sendable, Hashable {
 struct WritePlan<Request: MutationRequest>: CallPlan {
     private struct Attempt {
         enum Path: Equatable {
+            /// The incarnation is 0 while no view is known.
             case primary(incarnation: UInt64)
             /// Through another member, which forwards it.
             case detour
@@ -30,7 +31,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         }
 
         let node: String
-        let path: Path
+        var path: Path
         let view: UInt64
         let sentAt: UInt64
         var isUnderWay = true
@@ -65,6 +66,10 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     /// When the same primary is asked again, and how often that was put off.
     private var retryAt: UInt64 = 0
     private var retries = 0
+    /// Without a view: how many nodes were passed over.
+    private var turn = 0
+    /// The last attempt at the primary did not leave, or was the second in a row without an answer.
+    private var isUnreachable = false
     /// When the next detour may begin.
     private var detourAt: UInt64 = 0
     private var isOutOfBudget = false
@@ -118,7 +123,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             if error.reason == .overloaded, !mayHaveHappened { return .end(.failure(failure(error))) }
             retryAt = context.now + RetryWait.milliseconds(attempt: retries, context.random)
         }
-        return wait(until: retryAt, takesDetour: last.error?.isSilence == true, context)
+        return wait(until: retryAt, takesDetour: isUnreachable, context)
     }
 
     mutating func ended(_ number: Int, _ result: Result<MutationResponse, RPCError>, _ context: CallContext) {
@@ -162,13 +167,18 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     /// How long to wait for a node where another way costs little.
     private var shortWait: UInt64 { max(1, attemptMilliseconds / 10) }
 
-    /// Without a view each node in turn counts as the primary, until one tells the view.
-    private func primary(_ route: Route) -> (String, Attempt.Path) {
-        if route.hasView { return (route.nodes[0].name, .primary(incarnation: route.primaryIncarnation)) }
-        let path = Attempt.Path.primary(incarnation: 0)
-        let nodes = route.members + route.others
-        let turn = attempts.count { $0.path == path && !$0.isUnderWay && $0.error?.reason != .tooOld }
-        return (nodes[turn % nodes.count], path)
+    /// Without a view each node in turn counts as the primary, until one answers or tells the view.
+    private mutating func primary(_ route: Route) -> (String, Attempt.Path) {
+        let unknown = Attempt.Path.primary(incarnation: 0)
+        guard route.hasView else {
+            let nodes = route.members + route.others
+            return (nodes[turn % nodes.count], unknown)
+        }
+        let (node, path) = (route.nodes[0].name, Attempt.Path.primary(incarnation: route.primaryIncarnation))
+        for index in attempts.indices where attempts[index].node == node && attempts[index].path == unknown {
+            attempts[index].path = path
+        }
+        return (node, path)
     }
 
     private mutating func ask(
@@ -177,7 +187,8 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         _ context: CallContext
     ) -> CallStep<Request, WriteOutcome> {
         attempts.append(Attempt(node: node, path: path, view: context.route.view, sentAt: context.now))
-        request.view = path == .detour ? View.Number.none : context.route.view
+        let isForwarded = path == .detour || isUnreachable && !context.route.hasView
+        request.view = isForwarded ? View.Number.none : context.route.view
         return .ask(node: node, request)
     }
 
@@ -234,7 +245,14 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         let isRerouted = error.isRedirect && context.route.hasView && context.route.view != attempt.view
         let wait = isRerouted ? 0 : RetryWait.milliseconds(after: error, attempt: retries, context.random)
         if !isRerouted { retries += 1 }
-        if attempt.path == .detour { detourAt = context.now + wait } else { retryAt = context.now + wait }
+        guard attempt.path != .detour else {
+            detourAt = context.now + wait
+            return
+        }
+        retryAt = context.now + wait
+        let silences = attempts.filter { $0.node == attempt.node }.suffix(2).count { $0.error?.isSilence == true }
+        isUnreachable = error.isSilence && (error.isUnsent || silences == 2)
+        if isUnreachable || error.reason == .notHosted || error.reason == .wrongView { turn += 1 }
     }
 
     /// The shard will never execute this call. If the refused attempt was its only copy, a new call takes its place.

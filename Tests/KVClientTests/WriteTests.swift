@@ -127,6 +127,27 @@ import Testing
         #expect(Set(cluster.network.sets.suffix(2).map(\.call)).count == 1)
         #expect(try cluster.get() == "v")
         #expect(cluster.network.writeCount == 2)
+        #expect(cluster.network.sets.map(\.view) == [7, 7, 7], "one lost connection is no reason for a detour")
+    }
+
+    @Test func theFirstViewIsNoReasonToAskItsPrimaryEarly() throws {
+        let cluster = try TestCluster(["n1", "n2", "n3"])
+        cluster.network.tell(seven, to: "n1", "n2", "n3")
+        cluster.network.script("n1", .fail(overloaded), .serve)
+        let start = cluster.now
+        try cluster.set("v")
+        #expect(cluster.network.arrivals.map(\.node) == ["n1", "n1"])
+        #expect(cluster.now == start + 20 && cluster.client.view(of: 1) == seven)
+    }
+
+    @Test func withoutAViewTheNextNodeForwards() throws {
+        let cluster = try TestCluster(["n1", "n2", "n3"])
+        cluster.network.tell(eight, to: "n1", "n2", "n3")
+        cluster.network.script("n1", .fail(refused))
+        try cluster.set("v")
+        #expect(cluster.network.sets.map(\.view) == [View.Number.unknown, View.Number.none])
+        try cluster.set("w")
+        #expect(cluster.client.view(of: 1) == eight)
     }
 
     /// Only this client cannot reach n1, so no newer view will come.
