@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import tempfile
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
@@ -128,6 +129,14 @@ class Cluster:
         """Until each shard is served by all its nodes."""
         self.command("status", "--wait-ready", 300)
 
+    def wait_settled(self) -> None:
+        """Until each shard's first node is its primary, which takes some seconds longer."""
+        for _ in range(200):
+            if all(self.view(shard)[1] == nodes[0] for shard, nodes in self.owners.items()):
+                return self.wait_ready()
+            time.sleep(0.3)
+        raise MeasureError("the primaries are not those that the map lists first")
+
     def command(self, *words: object) -> str:
         return call(shardkv(), *words, "--shardmap", self.map)
 
@@ -136,11 +145,12 @@ class Cluster:
         with Connection(self.ports[self.owners[shard][0]], GET_VIEW) as connection:
             request = messages().GetViewRequest(shard=int(shard)).SerializeToString()
             view = messages().View.FromString(connection.call([request])[0])
-        return view.epoch, view.members[0].node
+        return view.epoch, view.members[0].node if view.members else ""
 
     def routed(self) -> Server:
         """For a load whose clients know the views: they send writes to the primaries, and Gets to all nodes."""
-        primaries = listed(self.ports[self.view(shard)[1]] for shard in self.owners)
+        self.wait_settled()
+        primaries = listed(self.ports[nodes[0]] for nodes in self.owners.values())
         routing = {"primaries": primaries, "replicas": listed(self.ports.values()), "view": 1}
         return replace(self.nodes["n1"], routing=routing)
 

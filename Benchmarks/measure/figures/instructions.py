@@ -24,6 +24,7 @@ from cluster import Cluster, all_on
 from processes import free_port
 from programs import MeasureError, messages, note, shardkv
 from report import RESULTS, Report
+from servers import result
 from wire import GRPCConnection
 
 OPTIONS = {"requests": (int, 20_000, 5_000, "of each kind; over gRPC a quarter")}
@@ -67,8 +68,8 @@ class Counter:
     def steadily(self, load: Callable[[str], Load], requests: int, at: int = 0) -> list[int]:
         """Of the primary, then of the others. The load is given the node at this place. A disturbed run is repeated."""
         for _ in range(5):
-            view, primary = self.cluster.view("1")
-            nodes = sorted(self.cluster.nodes, key=lambda node: node != primary)
+            self.cluster.wait_settled()
+            view, nodes = self.cluster.view("1")[0], self.cluster.owners["1"]
             try:
                 counts = self.per_request(load(nodes[at]), requests)
                 if self.cluster.view("1")[0] == view:
@@ -77,7 +78,6 @@ class Counter:
             except MeasureError as error:
                 problem = str(error)
             note(f"once more: {problem}")
-            self.cluster.wait_ready()
         raise MeasureError(problem)
 
     def native(self, operation: str, depth: int, node: str) -> Load:
@@ -93,9 +93,11 @@ def counted_cluster(nodes: list[str], shards: int, **options: object) -> Iterato
             (folder / node).mkdir()
         programs = {node: counting(shardkv(), folder / node, "--dump-before=linux_accept4") for node in nodes}
         with Cluster(len(nodes), all_on(*nodes, shards=shards), program=programs, **options) as cluster:
-            # Without a view, so that the nodes carry the writes through a failover.
+            cluster.wait_settled()
+            # The first requests are slow, because valgrind translates their code. They may fail.
+            result(cluster.nodes["n1"].start("load", connections=1, keys=DEPTH), accepts_errors=True)
+            cluster.wait_settled()
             cluster.nodes["n1"].fill(connections=1, keys=KEYS, depth=DEPTH)
-            cluster.wait_ready()
             yield Counter(cluster, folder)
 
 
