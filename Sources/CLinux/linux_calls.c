@@ -16,8 +16,8 @@ ssize_t linux_receive(int socket, void *bytes, size_t count) {
     return syscall(SYS_recvfrom, socket, bytes, count, 0, NULL, NULL);
 }
 
-ssize_t linux_send(int socket, const void *bytes, size_t count, int flags) {
-    return syscall(SYS_sendto, socket, bytes, count, flags, NULL, 0);
+ssize_t linux_send(int socket, const void *bytes, size_t count) {
+    return syscall(SYS_sendto, socket, bytes, count, MSG_NOSIGNAL, NULL, 0);
 }
 
 void linux_name_thread(pthread_t thread, const char *name) { pthread_setname_np(thread, name); }

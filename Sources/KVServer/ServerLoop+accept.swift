@@ -1,3 +1,4 @@
+internal import CLinux
 internal import Glibc
 internal import KVWire
 internal import Logging
@@ -129,7 +130,7 @@ extension ServerLoop {
     private mutating func refuse(_ socket: Int32, of listener: Listener) {
         gauges.turnedAway.add(1, ordering: .relaxed)
         if listener.port == nil { ServerConnection.goAway(excess, to: output) }
-        _ = send(socket, output.base, output.count, Int32(MSG_NOSIGNAL))
+        _ = linux_send(socket, output.base, output.count)
         output.clear()
         // A socket closed over unread bytes is reset, and the client may never see the reason.
         shutdown(socket, Int32(SHUT_WR))

@@ -239,7 +239,7 @@ extension ServerLoop {
     @inline(__always)
     private mutating func transmit(_ bytes: UnsafeRawBufferPointer, _ connection: Connection.Pointer) -> Int {
         if connection.pointee.tls != nil { return transmitSecurely(bytes, connection) }
-        return linux_send(connection.pointee.socket, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+        return linux_send(connection.pointee.socket, bytes.baseAddress, bytes.count)
     }
 
     /// What is left of the input is another frame, with a deadline of its own.

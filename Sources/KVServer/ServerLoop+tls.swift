@@ -60,7 +60,7 @@ extension ServerLoop {
         let tls = connection.pointee.tls!
         let socket = connection.pointee.socket
         return tls.send(bytes, by: workspace.output) {
-            linux_send(socket, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
+            linux_send(socket, $0.baseAddress, $0.count)
         }
     }
 
@@ -75,7 +75,7 @@ extension ServerLoop {
     private func sendAnswer(_ connection: Connection.Pointer) -> Bool {
         let bytes = workspace.output.bytes
         if bytes.isEmpty { return true }
-        let sent = linux_send(connection.pointee.socket, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+        let sent = linux_send(connection.pointee.socket, bytes.baseAddress, bytes.count)
         if sent == bytes.count { return true }
         errno = EPROTO
         return false

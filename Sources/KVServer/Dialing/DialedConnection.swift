@@ -228,7 +228,7 @@ final class DialedConnection {
     }
 
     private func transmit(_ bytes: UnsafeRawBufferPointer) -> Int {
-        linux_send(socket, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+        linux_send(socket, bytes.baseAddress, bytes.count)
     }
 
     private func wait(for events: UInt32) {
