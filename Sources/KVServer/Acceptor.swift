@@ -10,10 +10,10 @@ struct Acceptor {
     private let loops: [LoopMailbox]
     private var nextLoop = 0
     private var lastNumber: UInt64 = 0
-    /// When it accepts again, on the monotonic clock, after the system was out of files or memory; nil = it accepts.
+    /// When accepting resumes after a shortage of files or memory, on the monotonic clock. Nil = it is not paused.
     private(set) var resumesAt: UInt64?
 
-    /// Before this time nothing more is logged of it.
+    /// No further warning about the shortage is logged before this time.
     private var nextWarning: UInt64 = 0
 
     /// How many connections it takes at once, before the loop looks at those that it has.
@@ -51,7 +51,7 @@ struct Acceptor {
             switch errno {
             case EMFILE, ENFILE, ENOMEM, ENOBUFS: return .exhausted(errno: errno)
             case EAGAIN: return .nobodyWaits
-            // What befell one client is no reason to keep the next one waiting.
+            // These errors concern one client only, so accept the next one.
             case ECONNABORTED, EINTR, EPROTO, ENETDOWN, ENETUNREACH, EHOSTUNREACH, ENOPROTOOPT, EOPNOTSUPP, EPERM:
                 continue
             default: return .exhausted(errno: errno)
@@ -70,14 +70,14 @@ struct Acceptor {
         return loops[nextLoop]
     }
 
-    /// Stops listening for a moment: an `accept` that fails would make the loop spin. Returns whether that is news.
+    /// Pauses accepting, because a failing `accept` would make the loop spin. Returns whether the pause is new.
     mutating func pause(at now: UInt64, on epoll: Epoll) -> Bool {
         for listener in listeners { epoll.remove(listener.socket) }
         resumesAt = now + Self.pauseMilliseconds
         return isWorthWarning(at: now)
     }
 
-    /// Not once for each client.
+    /// Limits the rate of warnings.
     mutating func isWorthWarning(at now: UInt64) -> Bool {
         if now < nextWarning { return false }
         nextWarning = now + Self.warningMilliseconds

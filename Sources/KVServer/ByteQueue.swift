@@ -47,7 +47,7 @@ package struct ByteQueue: ~Copyable {
         append(bytes)
     }
 
-    /// Takes what a buffer holds behind its first `skipped` bytes; with its memory, where that spares a large copy.
+    /// Appends a buffer's bytes after the first `skipped`. Takes over its memory if that avoids a large copy.
     mutating func append(from buffer: OutputBuffer, skipping skipped: Int = 0) {
         let bytes = UnsafeRawBufferPointer(rebasing: buffer.bytes[skipped...])
         guard isEmpty && bytes.count >= Self.worthTakingBytes else { return append(bytes) }

@@ -2,8 +2,7 @@ internal import Glibc
 internal import KVCore
 internal import KVWire
 
-/// One client, owned by one loop. It lives in raw memory that its loop frees: nothing on the way of a request counts
-/// references.
+/// A client's connection. One loop owns it and frees its raw memory, so requests need no reference counting.
 struct Connection: ~Copyable {
     typealias Pointer = UnsafeMutablePointer<Connection>
 
@@ -17,22 +16,22 @@ struct Connection: ~Copyable {
 
     enum Trial {
         case none
-        /// It has asked for nothing yet.
+        /// The client has sent no request yet.
         case begun
-        /// Its next request tells.
+        /// The next request decides whether the connection stays.
         case greeted
-        /// It has shown a token. If that gives it no place, its next request tells.
+        /// The client has sent a token. If that gives it no slot, the next request decides.
         case proved
         /// It has asked for something.
         case served
-        /// It has asked for the status, and stays until another one needs its place.
+        /// The client has asked for the status. It stays until another client needs its slot.
         case guest
     }
 
     let socket: Int32
-    /// Nil = its bytes are on the socket as they are.
+    /// Nil = the connection is not encrypted.
     var tls: TLSLayer?
-    /// Of a port with another protocol, until its loop has made the session.
+    /// The port of another protocol. It is set until the loop has made the session.
     var port: (any Port)?
     /// Nil = it speaks ShardKV's own protocol, or it is not open any more.
     var session: (any PortSession)?
@@ -52,19 +51,19 @@ struct Connection: ~Copyable {
     var input = ByteQueue()
     /// How many bytes the incomplete frame at the start of `input` needs in all; 0 = whole frames wait.
     var bytesNeeded = 0
-    /// When what was read last came, in the loop's busy time.
+    /// The time of the last read, in the loop's busy time.
     var readAt: UInt64 = 0
     var output = ByteQueue()
     /// `input` begins with a request that is not short, or one is answered in part.
     var awaitsTurn = false
     /// It is in its loop's `turns`.
     var isQueued = false
-    /// What is left to do of an answer, and what there is of it.
+    /// The remaining work of a long answer, and its output so far.
     var longAnswer: (any LongAnswer)?
     var partialAnswer: OutputBuffer?
-    /// It belongs to another node of the cluster, as far as its requests tell.
+    /// Its requests show that the peer is another node of the cluster.
     var isOfNode = false
-    /// Of requests whose answers are still to come, by estimate.
+    /// The estimated size of the requests that wait for late answers.
     var owedBytes = 0
     /// The client sends no more, and waits for answers.
     var hasEnded = false
@@ -76,14 +75,14 @@ struct Connection: ~Copyable {
     var deadline: UInt64
     /// Its place in its loop's list.
     var index = 0
-    /// What was booked for it of the memory that all connections share.
+    /// Its share of the memory budget of all connections.
     var chargedBytes = 0
-    /// Another loop was asked for memory on its behalf.
+    /// Another loop was asked to free memory for this connection.
     var isSpared = false
-    /// Bytes that have moved since the deadline was set, and when some did last, on the monotonic clock.
+    /// The bytes transferred since the deadline was set, and the time of the last transfer, on the monotonic clock.
     var movedBytes = 0
     var movedAt: UInt64 = 0
-    /// It has one of the reserved connections, and must show first that it is entitled to it.
+    /// The state of a connection in a reserved slot, until it has shown that it may stay.
     var trial = Trial.none
 
     init(socket: Int32, number: UInt64, limits: Limits, interest: UInt32, deadline: UInt64) {
@@ -93,15 +92,14 @@ struct Connection: ~Copyable {
         self.deadline = deadline
     }
 
-    /// It holds nothing, owes nothing and waits for requests, without a deadline: what it always does between two of
-    /// them.
+    /// The usual state between two requests: no buffered bytes, no pending answers, and no deadline.
     var isAtRest: Bool {
         input.capacity | output.capacity | chargedBytes == 0
             && deadline == 0 && interest == Epoll.readable && phase == .open
     }
 
-    /// The memory that counts. What little an incomplete small frame takes does not, so that small requests get through
-    /// at any time.
+    /// The memory that counts against the budget. A small incomplete frame is free, so small requests always get
+    /// through.
     var heldBytes: Int {
         let inputBytes = input.capacity > ServerConfiguration.freeInputBytes ? input.capacity : 0
         let owed = owedBytes > ServerConfiguration.freeOwedBytes ? owedBytes : 0
@@ -109,7 +107,7 @@ struct Connection: ~Copyable {
         return inputBytes + sessionBytes + owed + output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
     }
 
-    /// Nothing more is read of it until answers have come. One large request alone does not keep the next ones waiting.
+    /// Reading is paused until late answers have come. A single large request does not pause it.
     var isPaused: Bool {
         hasEnded || owedBytes >= ServerConfiguration.owedLimitBytes && protocolState.owedCount > 1
     }

@@ -1,10 +1,10 @@
 internal import KVWire
 
-/// Small requests, each all that was read of its connection, that wait to be answered one after the other: so their
-/// handler can load what they need from memory at once. The owner keeps their bytes where they were read.
+/// Small requests from several connections, one from each. They are answered together, so that the handler can prefetch
+/// their records. The owner keeps their bytes in its read buffer.
 ///
-/// The last to come is answered first: a client that is answered last has not asked again when the next pass looks who
-/// has, comes last in the one after that, and would wait for both.
+/// The last request is answered first. Otherwise its client would send its next request too late for the next pass,
+/// come last again in the pass after that, and wait for both.
 struct CrossConnectionBatch: ~Copyable {
     struct Arrival {
         let connection: Connection.Pointer
@@ -19,7 +19,7 @@ struct CrossConnectionBatch: ~Copyable {
 
     /// Enough to hide the memory's latency, few enough that the first one hardly waits.
     private static let capacity = 16
-    /// A longer one costs more than the latency that is to be hidden.
+    /// A larger request costs more than the memory latency that the batch hides.
     private static let longestBytes = 4096
     static let mostBytes = capacity * longestBytes
 
@@ -81,7 +81,7 @@ extension ServerLoop {
     mutating func answerCrossConnectionBatch(handler: some RequestHandler) {
         guard crossConnectionBatch.count > 0 else { return }
         defer { crossConnectionBatch.removeAll() }
-        // After the last of them was read, and so for all.
+        // Read after the last request arrived, so it is valid for all of them.
         let now = clock.now
         let patience = refusedTimeout(readAt: eventsCameAt, now: now)
         if patience > 0 && crossConnectionBatch.requests.contains(where: { $0.waitsNoLonger(than: patience) }) {
@@ -91,7 +91,7 @@ extension ServerLoop {
             }
             return
         }
-        // Beside a closure that may change the loop, what the loop owns would be counted as used.
+        // Avoids a retain and release, which the compiler adds around a closure that may change the loop.
         Unmanaged.passUnretained(output)._withUnsafeGuaranteedRef { output in
             handler.handleEach(crossConnectionBatch.requests, now: now, output: output) { index, lateBytes in
                 let connection = crossConnectionBatch[index].connection

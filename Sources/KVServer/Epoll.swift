@@ -1,11 +1,11 @@
 internal import CLinux
 internal import Glibc
 
-/// A set of sockets that is waited for. The token of a registration comes back with its events.
+/// A set of sockets to wait for. Each event carries the token of its registration.
 struct Epoll: Sendable {
     let descriptor: Int32
 
-    /// Nothing but that the peer is gone.
+    /// Reports only that the peer is gone.
     static let none: UInt32 = 0
     static let readable = EPOLLIN.rawValue
     static let writable = EPOLLOUT.rawValue

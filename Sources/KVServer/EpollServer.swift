@@ -5,10 +5,10 @@ package import KVWire
 package import Logging
 internal import Synchronization
 
-/// A TCP server on Linux: a few threads, each with an epoll loop and a request handler of its own.
+/// A TCP server on Linux. Each of its threads has an epoll loop and a request handler.
 ///
-/// Life: `start`, then `beginDraining` if clients are to leave in peace, then `shutDown`. Any thread may call these,
-/// except the server's own.
+/// Call `start`, then `beginDraining` for a graceful shutdown, then `shutDown`. Any thread may call these, except the
+/// server's own.
 package final class EpollServer: Sendable {
     private enum State {
         case ready
@@ -135,7 +135,7 @@ package final class EpollServer: Sendable {
             }
             for loop in loops { loop.ring() }
             for thread in threads { pthread_join(thread, nil) }
-            // What was accepted last may have found its loop gone.
+            // The last accepted connections may have been handed to a loop that had already ended.
             for loop in loops {
                 loop.takeHandovers { connection in
                     Connection.destroy(connection)

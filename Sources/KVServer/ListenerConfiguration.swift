@@ -10,7 +10,7 @@ package struct ListenerConfiguration: Sendable {
     package var credentials: TLSCredentials?
     /// With credentials: clients that speak no TLS are served too.
     package var acceptsPlain = false
-    /// The server does not start at an address that other machines reach.
+    /// If true, the server refuses to listen at an address that other machines can reach.
     package var isForThisMachine: Bool
     /// Nil = clients speak ShardKV's own protocol.
     package var translator: (any Port)?

@@ -2,9 +2,9 @@ internal import Glibc
 
 /// The clocks of a loop.
 struct LoopClock {
-    /// Milliseconds since some start, never set back, when the pass began: for timers.
+    /// The start of the pass, in milliseconds of the monotonic clock. Timers use it.
     private(set) var monotonic: UInt64 = 0
-    /// How much of that the loop had nothing to do while connections waited for something.
+    /// The total time in which the loop was idle while some connections were waiting.
     private var idle: UInt64 = 0
     private let steady = SteadyClock()
 
@@ -21,8 +21,8 @@ struct LoopClock {
         idle = monotonic - busy
     }
 
-    /// Milliseconds in which the loop was busy, when the pass began: those in which a connection that waits for its
-    /// client to read does not hurry are not counted.
+    /// The loop's busy time at the start of the pass, in milliseconds. It leaves out idle time, so a client that reads
+    /// slowly does not make the loop look overloaded.
     var busy: UInt64 { monotonic - idle }
     /// `busy` at this moment.
     var busyNow: UInt64 { Self.milliseconds(CLOCK_MONOTONIC) - idle }

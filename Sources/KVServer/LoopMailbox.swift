@@ -3,7 +3,7 @@ internal import Glibc
 internal import KVWire
 internal import Synchronization
 
-/// What other threads reach of a loop: its epoll, its alarm, the connections that were handed to it, and late answers.
+/// The parts of a loop that other threads use: its epoll, its alarm, new connections, and late answers.
 final class LoopMailbox: Sendable, LateAnswers {
     private struct Handover: @unchecked Sendable {
         let connection: Connection.Pointer
@@ -26,7 +26,7 @@ final class LoopMailbox: Sendable, LateAnswers {
     /// The loop's own thread has asked for another pass.
     @exclusivity(unchecked) nonisolated(unsafe) var wantsPass = false
 
-    /// The tokens of what is no connection: no pointer has these values.
+    /// The epoll tokens that are not connections. No pointer has these values.
     static let alarmToken: UInt64 = 0
     static let firstListenerToken: UInt64 = 1
     static let lastToken: UInt64 = 255
@@ -70,8 +70,8 @@ final class LoopMailbox: Sendable, LateAnswers {
         _ = isRung.exchange(false, ordering: .sequentiallyConsistent)
     }
 
-    /// Gives a connection to this loop, which owns it from here on. It is in the list before its first event can be:
-    /// a loop that takes over the list before it looks at its events knows every connection it meets.
+    /// Gives a connection to this loop. The connection is in the list before its first event can occur. The loop takes
+    /// the list before it handles events, so it knows the connection of every event.
     func handOver(_ connection: Connection.Pointer) {
         let handover = Handover(connection: connection)
         let (socket, interest) = (connection.pointee.socket, connection.pointee.interest)

@@ -37,7 +37,7 @@ package protocol PortSession: AnyObject {
     var isEstablished: Bool { get }
     /// The server wants TLS or a token, and would allow no call of this client so far.
     var isAnonymous: Bool { get }
-    /// The connection is to be closed once the output is sent.
+    /// The connection closes when its output is sent.
     var isOver: Bool { get }
 
     /// The client has proved a certificate with these DNS names.

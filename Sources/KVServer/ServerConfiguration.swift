@@ -7,27 +7,27 @@ package struct ServerConfiguration: Sendable {
     package var threadCount: Int
     package var limits: Limits
 
-    /// Where a batch of responses, and so a connection's turn, ends: others wait for so much at most, and a client that
-    /// never reads costs this and one response more.
+    /// A connection's turn ends when its responses reach this size. That bounds the wait of other connections. A client
+    /// that never reads costs this much memory, plus one response.
     package var outputLimitBytes = 256 << 10
-    /// What all connections together may hold: incomplete requests (below `freeInputBytes` they are not counted), those
-    /// whose answers are still to come, and answers that are not read. Beyond it the connection that holds most ends.
+    /// The memory limit of all connections together. It covers incomplete requests above `freeInputBytes`, requests
+    /// that wait for late answers, and unread answers. Above the limit, the connection that holds most is closed.
     package var memoryBudgetBytes = Self.defaultMemoryBudgetBytes
-    /// Who sends a request or reads an answer more slowly ends, after `frameTimeoutMilliseconds` or
+    /// A connection that sends a request or reads an answer more slowly is closed, after `frameTimeoutMilliseconds` or
     /// `sendTimeoutMilliseconds`.
     package var leastBytesPerSecond = Self.defaultLeastBytesPerSecond
     /// How many requests of a connection are answered before others have their turn.
     package var maxRequestsPerTurn = 1024
-    /// How long a request may wait in a server that stays behind; those that have are refused. 0 = nothing is.
+    /// The longest wait of a request in an overloaded server. After that it is shed. 0 = nothing is shed.
     package var maxWaitMilliseconds: UInt64 = 100
     /// nil = what the limit on open files leaves room for.
     package var maxConnections: Int?
-    /// How many of them other nodes and operators alone may have; nil = a quarter, 64 at the most.
+    /// How many connections are reserved for other nodes and operators. Nil = a quarter, but at most 64.
     package var reservedConnections: Int?
 
     /// How long a new client may take to send the preface, and its token.
     package var prefaceTimeoutMilliseconds: UInt64 = 10_000
-    /// How long a client that does not show that it may stay keeps its connection while others are turned away.
+    /// How long a client has to show that it may stay, while other clients are refused.
     package var trialMilliseconds: UInt64 = 1_000
     /// How long a frame may rest incomplete without enough bytes arriving.
     package var frameTimeoutMilliseconds: UInt64 = 30_000
@@ -41,8 +41,8 @@ package struct ServerConfiguration: Sendable {
 
     /// What a connection may hold of an incomplete frame even when others have used up the budget.
     static let freeInputBytes = 4096
-    /// Requests of a connection whose answers are still to come do not count below this, and beyond the other one no
-    /// more are read: a client whose writes wait for a replica can go on reading, within reason.
+    /// Limits for a connection's requests that wait for late answers. Below the first, they do not count against the
+    /// budget. Above the second, reading pauses. So a client can still read while its writes wait for a replica.
     static let freeOwedBytes = 256 << 10
     static let owedLimitBytes = 16 << 20
 

@@ -5,7 +5,7 @@ package struct ServerError: Error, Sendable, Hashable, CustomStringConvertible {
         /// The host does not resolve, or is not an address of this machine.
         case addressNotAvailable
         case permissionDenied
-        /// Other machines would reach a listener that is for this one.
+        /// The listener must be local, but other machines would reach its address.
         case notPermitted
         /// Anything else the system refused.
         case system

@@ -4,10 +4,9 @@ internal import KVWire
 internal import Logging
 internal import Synchronization
 
-/// New connections. Where clients have taken all but the reserved ones, others are taken on trial: those stay that
-/// prove to be other nodes by their first request, or ask for the status as operators do. A client stays too if only
-/// anonymous clients hold the places. A client in excess loses its place to the next that comes, so that there always
-/// is one.
+/// Accepts connections. When only reserved slots are left, a new connection is on trial. It stays if its first request
+/// proves that it is another node, or asks for the status. A client also stays if anonymous clients hold the ordinary
+/// slots. Any other client loses its slot to the next new connection, so a slot is always available.
 extension ServerLoop {
     /// Takes the connections that wait.
     mutating func accept(at index: Int) {
@@ -68,10 +67,10 @@ extension ServerLoop {
         loop.handOver(connection)
     }
 
-    /// A connection on trial was served.
+    /// Advances the trial of a connection after it was served.
     func goOnTrial(_ connection: Connection.Pointer) {
         switch connection.pointee.trial {
-        // What it asks for is not known yet, or it was told to go.
+        // Its request is not known yet, or it is already closing.
         case _ where connection.pointee.awaitsTurn || connection.pointee.phase != .open: break
         case .none, .proved, .served, .guest: break
         case .begun: connection.pointee.trial = .greeted
@@ -99,8 +98,8 @@ extension ServerLoop {
         end(connection, excess)
     }
 
-    /// Anonymous clients hold the place that a client would have. They may yet show a token, so half of the reserve
-    /// stays free.
+    /// Whether a client may stay because anonymous clients hold its slot. They may still send a token, so half of the
+    /// reserve stays free.
     func hasPlace(for connection: Connection.Pointer) -> Bool {
         let count = gauges.connectionCount.load(ordering: .relaxed)
         let known = count - gauges.anonymousCount.load(ordering: .relaxed)
@@ -108,7 +107,7 @@ extension ServerLoop {
             && count - trials.count < (unreservedConnections + maxConnections) / 2
     }
 
-    /// It may stay.
+    /// Lets the connection stay.
     mutating func endTrial(_ connection: Connection.Pointer) {
         connection.pointee.trial = .none
         // A connection that ends, or leaves its answers unread, keeps its deadline.
@@ -126,7 +125,7 @@ extension ServerLoop {
         )
     }
 
-    /// Tells a client in excess why it is not served.
+    /// Refuses a client above the connection limit, and sends it the reason.
     private mutating func refuse(_ socket: Int32, of listener: Listener) {
         gauges.turnedAway.add(1, ordering: .relaxed)
         if listener.port == nil { ServerConnection.goAway(excess, to: output) }

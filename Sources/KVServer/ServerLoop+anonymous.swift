@@ -53,7 +53,7 @@ extension ServerLoop {
         handleWaiting(connection, handler: handler)
     }
 
-    /// Whether an anonymous client's time is over. It has less of it while others are turned away.
+    /// Whether an anonymous client has timed out. The timeout is shorter while other clients are refused.
     mutating func hasOverstayed(_ connection: Connection.Pointer) -> Bool {
         let isCrowded = gauges.connectionCount.load(ordering: .relaxed) >= unreservedConnections
         let (short, long) = (configuration.trialMilliseconds, configuration.prefaceTimeoutMilliseconds)

@@ -14,7 +14,7 @@ extension ServerLoop {
             handle(connection, session, events: events, handler: handler)
         } else if connection.pointee.interest != Epoll.readable {
             if events & Epoll.broken != 0 { return close(connection) }
-            // It has become one that waits for its turn since.
+            // The connection has begun to wait for its turn since this event.
             if connection.pointee.interest == Epoll.none { return }
             guard sendRest(connection) else { return }
             let isReady = connection.pointee.output.isEmpty && !connection.pointee.awaitsTurn
@@ -102,7 +102,7 @@ extension ServerLoop {
         requestLimit: Int,
         handler: some RequestHandler
     ) -> ServerConnection.Progress {
-        // After the bytes were read: who asks when a deadline has passed is answered by a time behind it.
+        // Read the clock after the bytes, so that a request sent after a deadline sees that deadline as passed.
         let now = clock.now
         connection.pointee.protocolState.refusedTimeout = refusedTimeout(readAt: connection.pointee.readAt, now: now)
         let owedCount = connection.pointee.protocolState.owedCount
@@ -123,12 +123,12 @@ extension ServerLoop {
         return progress
     }
 
-    /// Whose requests there is no time for, of those read at `readAt`. Looks at the second clock only where something
-    /// may have waited: behind other connections of this pass, or since an earlier one.
+    /// Of the requests read at `readAt`, those with a timeout up to the returned value are shed. It reads the monotonic
+    /// clock only if they may have waited, in this pass or since an earlier one.
     mutating func refusedTimeout(readAt: UInt64, now: UInt64) -> UInt32 {
         if firstReadAt == 0 { firstReadAt = now }
         if now == firstReadAt && readAt == clock.busy { return 0 }
-        // Of clocks that tell milliseconds, one may have passed in no time.
+        // The clock counts whole milliseconds, so a difference of one may mean almost no time.
         isOverdue = now &- firstReadAt >= (mailbox.hasLateAnswers ? 1 : 2)
         let busy = clock.busyNow
         return queue.refusedTimeout(waited: busy - readAt, now: busy)
@@ -249,7 +249,7 @@ extension ServerLoop {
         }
     }
 
-    /// Gives a connection more time once enough bytes have moved in that which it had.
+    /// Extends a connection's deadline if it has transferred enough bytes since the deadline was set.
     private mutating func extend(_ connection: Connection.Pointer, for byteCount: Int, patience: UInt64) {
         if byteCount > 0 || connection.pointee.deadline == 0 { connection.pointee.movedAt = clock.monotonic }
         connection.pointee.movedBytes += byteCount

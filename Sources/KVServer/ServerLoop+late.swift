@@ -35,7 +35,7 @@ extension ServerLoop {
         }
     }
 
-    /// What a request costs beside its bytes while others have a part in its answer.
+    /// The memory of a request that waits for a late answer, in addition to its bytes.
     private static let owedRequestBytes = 512
 
     /// Requests were taken whose answers come later.
@@ -60,7 +60,7 @@ extension ServerLoop {
         connection.pointee.owedBytes += bytes + answers * Self.owedRequestBytes
     }
 
-    /// `finish` where the client may be owed so much that it counts.
+    /// `finish` for a connection whose pending answers may count against the budget.
     mutating func finishOwing(_ connection: Connection.Pointer) {
         guard connection.pointee.owedBytes > ServerConfiguration.freeOwedBytes else { return finish(connection) }
         guard sendOutput(connection) else { return }

@@ -1,12 +1,11 @@
 internal import KVWire
 internal import Synchronization
 
-/// What connections hold between two passes: requests that have arrived in part, or wait for other replicas, and
-/// answers that are not read. All together may take `memoryBudgetBytes`; beyond it the connection ends that holds most,
-/// and for longest without a byte moving.
+/// Limits the memory that connections hold between two passes: incomplete requests, requests that wait for other
+/// replicas, and unread answers. Above `memoryBudgetBytes`, the connection with the greatest `weight` is closed.
 extension ServerLoop {
-    /// Books what a connection holds now.
-    /// - Returns: false if it is the one that has to end.
+    /// Charges a connection's current memory to the budget.
+    /// - Returns: false if this connection must be closed.
     mutating func chargeMemory(of connection: Connection.Pointer) -> Bool {
         let held = connection.pointee.heldBytes
         let change = held - connection.pointee.chargedBytes
@@ -24,7 +23,8 @@ extension ServerLoop {
             endForMemory(heaviest)
         }
         if !isOverBudget { return true }
-        // The heaviest may be another loop's. That loop ends it, or else this one goes the next time.
+        // The heaviest connection may belong to another loop. If that loop does not close one, this one closes next
+        // time.
         if connection.pointee.isSpared || loops.count == 1 { return false }
         connection.pointee.isSpared = true
         gauges.leastWeight.store(weight(connection) / 2, ordering: .relaxed)
@@ -32,7 +32,7 @@ extension ServerLoop {
         return true
     }
 
-    /// Another loop's connection needs memory: ends the heaviest of this one if it holds as much.
+    /// Frees memory for another loop: closes this loop's heaviest connection if it has at least `leastWeight`.
     mutating func giveMemory() {
         guard isOverBudget, let heaviest = heaviest(beside: nil),
             weight(heaviest) >= gauges.leastWeight.load(ordering: .relaxed)
@@ -53,16 +53,15 @@ extension ServerLoop {
         return heaviest
     }
 
-    /// Bytes times milliseconds: what it keeps from others. One that moves counts as if it had paused for a moment.
-    /// Anonymous clients end first, and other nodes last.
+    /// The bytes held, times the milliseconds without a transfer. An active connection counts as briefly idle.
+    /// Anonymous clients are closed first, and other nodes last.
     private func weight(_ connection: Connection.Pointer) -> Int {
         let pause = clock.monotonic - min(clock.monotonic, connection.pointee.movedAt)
         let weight = connection.pointee.chargedBytes * Int(100 + min(pause, 100_000))
         return connection.pointee.isAnonymous ? weight << 16 : connection.pointee.isOfNode ? weight >> 4 : weight
     }
 
-    /// Ends a connection for what it holds. Unsent answers end in the middle of a frame, where no other can follow;
-    /// else the client is told why.
+    /// Closes a connection to free its memory. The client gets the reason, unless unsent answers end inside a frame.
     mutating func endForMemory(_ connection: Connection.Pointer) {
         gauges.endedForMemory.add(1, ordering: .relaxed)
         let held = connection.pointee.chargedBytes
@@ -97,7 +96,7 @@ extension ServerLoop {
         settle(connection)
     }
 
-    /// Tells a client that this server goes away; what it asked before is answered still.
+    /// Sends GOAWAY. The requests that came before it are still answered.
     mutating func sayGoAway(_ connection: Connection.Pointer) {
         connection.pointee.knowsDraining = true
         guard connection.pointee.phase == .open else { return }

@@ -64,14 +64,14 @@ extension ServerLoop {
         }
     }
 
-    /// What the system says when nothing has arrived.
+    /// The result of `recv` when nothing has arrived.
     private static var nothing: Int {
         errno = EAGAIN
         return -1
     }
 
-    /// Sends what TLS itself has to say. It is little, and nothing is unsent when something was read: a socket that
-    /// does not take it is of no use.
+    /// Sends TLS handshake messages and alerts. They are small and no other output waits, so a socket that does not
+    /// take them is treated as broken.
     private func sendAnswer(_ connection: Connection.Pointer) -> Bool {
         let bytes = workspace.output.bytes
         if bytes.isEmpty { return true }

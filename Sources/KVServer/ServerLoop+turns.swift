@@ -39,7 +39,7 @@ extension ServerLoop {
 
     /// Begins with the request at the start of the input.
     private func begin(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> (any LongAnswer)? {
-        // Who waits no longer than it has waited here is gone.
+        // If the request has waited longer than its timeout, its caller has given up.
         let waited = clock.busyNow - connection.pointee.readAt
         connection.pointee.protocolState.refusedTimeout = UInt32(clamping: waited)
         let begun = connection.pointee.protocolState.begin(

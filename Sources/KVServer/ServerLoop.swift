@@ -16,7 +16,7 @@ struct ServerLoop: ~Copyable {
     let logger: Logger
     let gauges: ServerGauges
     let mailbox: LoopMailbox
-    /// All of the server.
+    /// All loops of the server.
     let loops: [LoopMailbox]
     /// Its connections to other nodes.
     let dialer: LoopDialer
@@ -34,7 +34,7 @@ struct ServerLoop: ~Copyable {
     var connections: [Connection.Pointer] = []
     /// The same by their numbers.
     var connectionsByNumber: [UInt64: Connection.Pointer] = [:]
-    /// Connections that are gone, and the handler does not know yet.
+    /// Closed connections that the handler has not been told about yet.
     private var ended: [UInt64] = []
     var nextDeadlineCheck = UInt64.max
     /// When the pass read its first requests, in milliseconds since 1970; 0 = it has not yet.
@@ -46,18 +46,17 @@ struct ServerLoop: ~Copyable {
     var turns = TurnQueue()
     private let events = UnsafeMutableBufferPointer<epoll_event>.allocate(capacity: 256)
     private(set) var eventCount = 0
-    /// When they came, in the loop's busy time: since then their connections wait.
+    /// When this pass's events arrived, in the loop's busy time.
     private(set) var eventsCameAt: UInt64 = 0
     var queue: LoadShedder
     /// How many connections wait for their clients to read, or for their turn.
     var waitingCount = 0
-    /// Of the server, and those of them that are not kept for other nodes and operators.
+    /// The server's connection limit, and the part of it that is not reserved for other nodes and operators.
     let maxConnections: Int
     let unreservedConnections: Int
     /// Only in the loop that accepts.
     var acceptor: Acceptor?
-    /// Who has one of the reserved connections and must show that it may, the oldest first. They stay in the loop that
-    /// accepts.
+    /// The connections on trial in reserved slots, the oldest first. They stay in the loop that accepts.
     var trials: [Connection.Pointer] = []
     /// Judges the calls of sessions. Nil = all are allowed.
     private var callGuard: (any CallGuard)?
@@ -70,7 +69,7 @@ struct ServerLoop: ~Copyable {
     static let bufferBytes = 256 << 10
     /// An idle loop wakes this often.
     private static let longestWaitMilliseconds: UInt64 = 1000
-    /// All connections are looked through for passed deadlines, so not too often.
+    /// The period of the check for passed deadlines, which scans all connections.
     static let deadlineCheckMilliseconds: UInt64 = 100
 
     init(
@@ -103,7 +102,7 @@ struct ServerLoop: ~Copyable {
         events.deallocate()
     }
 
-    /// Where to read: behind the requests that wait. Called, it would be given a copy of the loop.
+    /// The free part of the read buffer. It is inlined, because a call would copy the loop.
     @inline(__always)
     var readBuffer: UnsafeMutableRawBufferPointer {
         UnsafeMutableRawBufferPointer(rebasing: input[crossConnectionBatch.byteCount...])
@@ -155,8 +154,7 @@ struct ServerLoop: ~Copyable {
             if isDraining { drain() }
             if !ended.isEmpty { tellEnded(handler) }
             if clock.monotonic >= nextMaintenance {
-                // Much work of its own takes its turn where requests come all the time, and all the turns where none
-                // do.
+                // Under load, run maintenance at most once a millisecond. An idle loop runs it without a pause.
                 nextMaintenance =
                     clock.monotonic + UInt64(max(eventCount > 0 ? 1 : 0, handler.maintain(now: clock.now)))
                 pause = endPass(handler)
@@ -179,7 +177,7 @@ struct ServerLoop: ~Copyable {
         return max(0, pause)
     }
 
-    /// An event that is no client's.
+    /// Handles an event that does not belong to a client's connection.
     private mutating func handle(token: UInt64, events: UInt32) {
         switch token {
         case LoopDialer.tokenBit...: dialer.handle(token: token, events: events)
@@ -273,7 +271,7 @@ struct ServerLoop: ~Copyable {
         planDeadlineCheck(at: connection.pointee.nextStallCheck)
     }
 
-    /// Closes `connection` at `deadline` of the monotonic clock unless it is told otherwise before; 0 = never.
+    /// Sets the time at which `connection` is closed, on the monotonic clock. 0 = never.
     mutating func expect(_ connection: Connection.Pointer, by deadline: UInt64) {
         connection.pointee.deadline = deadline
         if deadline != 0 { planDeadlineCheck(at: deadline) }
@@ -294,7 +292,7 @@ struct ServerLoop: ~Copyable {
         if connection.pointee.interest != Epoll.readable { waitingCount -= 1 }
         turns.remove(connection)
         if connection.pointee.trial != .none { trials.removeAll { $0 == connection } }
-        // An event of this connection may be left: it becomes one of the alarm's, which is none.
+        // This pass may still have an event of the connection. Turn it into a harmless event of the alarm.
         let token = UInt64(UInt(bitPattern: connection))
         for index in 0..<eventCount where events[index].data.u64 == token {
             events[index].data.u64 = LoopMailbox.alarmToken

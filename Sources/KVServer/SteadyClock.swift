@@ -1,9 +1,9 @@
 internal import Glibc
 
-/// The clock by which a server judges all that waits: deadlines, leases, ages.
+/// The clock for a server's deadlines, leases and ages.
 ///
-/// It shows milliseconds since 1970 as the wall clock did when the process first looked, and is never set: it goes on
-/// by itself, also while the machine sleeps. So nothing happens early or late when somebody corrects the wall clock.
+/// It starts at the wall clock's time, in milliseconds since 1970, and is never set. It also runs while the machine
+/// sleeps. So a correction of the wall clock makes nothing happen early or late.
 package struct SteadyClock: Sendable {
     private static let start = read(CLOCK_REALTIME) &- read(CLOCK_BOOTTIME)
     private let start = Self.start
@@ -12,10 +12,10 @@ package struct SteadyClock: Sendable {
 
     package var milliseconds: UInt64 { start &+ Self.read(CLOCK_BOOTTIME) }
 
-    /// What the wall clock says now, milliseconds since 1970: for stamps, and to tell how wrong it is.
+    /// The wall clock, in milliseconds since 1970.
     package static var wallMilliseconds: UInt64 { read(CLOCK_REALTIME) }
 
-    /// Since some start: for how long things take.
+    /// Nanoseconds since an arbitrary start, to measure durations.
     package static var nanoseconds: UInt64 { nanoseconds(of: CLOCK_MONOTONIC) }
 
     /// The CPU time of the calling thread.

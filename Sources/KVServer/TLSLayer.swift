@@ -17,7 +17,7 @@ final class TLSLayer {
     @exclusivity(unchecked) var session: TLSSession
     /// Ciphertext that the socket has not taken.
     @exclusivity(unchecked) private var unsent = ByteQueue()
-    /// The bytes for which it stands. Their sender still has them, and shows them again.
+    /// The size of the plaintext of `unsent`. The caller still has those bytes, and passes them again.
     private var unconfirmedBytes = 0
 
     private let acceptsPlain: Bool
@@ -40,7 +40,7 @@ final class TLSLayer {
     }
 
     enum Greeting {
-        /// Of TLS, or of nothing that is known.
+        /// The bytes are TLS, or an unknown protocol.
         case secure
         case plain(isAccepted: Bool)
     }
@@ -101,7 +101,7 @@ final class TLSLayer {
                 let sent = send(unsent.bytes)
                 guard sent >= 0 else { return done > 0 ? done : sent }
                 unsent.consume(sent)
-                // The last byte is held back, so that the sender comes again.
+                // Do not confirm the last byte yet, so that the caller calls again.
                 let confirmed = unsent.isEmpty ? unconfirmedBytes : min(sent, unconfirmedBytes - 1)
                 unconfirmedBytes -= confirmed
                 done += confirmed

@@ -21,7 +21,7 @@ final class TLSWorkspace {
     /// The memory of unfinished handshakes, by their connections, and its sum.
     private var handshakes: [UInt64: Int] = [:]
     private var handshakeBytes = 0
-    /// When each failure may be told again.
+    /// When each kind of failure may be logged again.
     private var warnings: [TLSError: UInt64] = [:]
 
     /// - Parameter budgetBytes: what the connections of all loops may hold. Handshakes may take a quarter as much.

@@ -65,7 +65,7 @@ struct ColdMethod: Sendable {
             try handler.node.view(request)
         },
         "kv.Kv.Recover": unary(.medium) { (handler, request: RecoverRequest, now) in handler.node.recover(request) },
-        // Where callers need no token, every one is right.
+        // If the server needs no token, it accepts every token.
         "kv.Kv.Authenticate": unary { (handler, request: AuthenticateRequest, now) in AuthenticateResponse() },
         "kv.Peer.Introduce": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try IntroduceRequest(decoding: frame.payload)

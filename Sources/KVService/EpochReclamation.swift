@@ -1,11 +1,11 @@
 import KVStorage
 import Synchronization
 
-/// Knows when no thread can still use a store that was taken out of the table, though using one counts nothing.
+/// Epoch-based reclamation: finds out when no thread uses a removed store any more, without reference counts.
 ///
-/// Each thread counts its read sections: odd = inside one, so it may use any store it finds in the table. A store that
-/// was taken out is unused once each thread that was inside at that moment has ended its section. A thread that idles
-/// is outside, and holds nothing up.
+/// Each thread has a counter that is odd inside a read section. There it may use any store in the table. A removed
+/// store is unused once every section that was open at its removal has ended. An idle thread is outside, and delays
+/// nothing.
 final class EpochReclamation: Sendable {
     /// One thread's counter, in a cache line of its own.
     struct ReadSection: @unchecked Sendable {

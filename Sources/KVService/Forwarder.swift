@@ -50,7 +50,7 @@ final class Forwarder: Sendable {
         self.limitBytes = limitBytes
     }
 
-    /// Whether another request may wait here. Large ones keep out only other large ones.
+    /// Whether another request may wait here. Large requests block only other large requests.
     func hasRoom(for added: Int) -> Bool {
         bytes.load(ordering: .relaxed) < (added > Self.requestBytes ? limitBytes : 2 * limitBytes)
     }
@@ -187,7 +187,7 @@ final class Forwarder: Sendable {
 }
 
 extension RPCError {
-    /// Another attempt may succeed, perhaps at another primary.
+    /// Whether another attempt may succeed, perhaps at another primary.
     fileprivate var passes: Bool {
         code == .unavailable || code == .deadlineExceeded || reason == .wrongView || reason == .notHosted
     }

@@ -35,7 +35,7 @@ extension Node {
         return directory.view(of: request.shard) ?? View(shard: request.shard, number: 0, members: [])
     }
 
-    /// View numbers count the seconds since 2026 at first. No backup is more than some years ahead of them.
+    /// A new cluster's view numbers start at the seconds since 2026. No backup is more than some years ahead of that.
     func raiseVersions(_ request: RaiseVersionsRequest) throws(RPCError) -> RaiseVersionsResponse {
         try check(shard: request.shard)
         let (view, isPrimary) = withStream(request.shard) { ($0.view, $0.role.isPrimary) }

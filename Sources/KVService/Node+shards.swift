@@ -17,7 +17,7 @@ extension Node {
         StreamContext(now: surroundings.now, appender: log.map { .passUnretained($0.appender) })
     }
 
-    /// Counts the replicas that the node has had of a shard, so that a place in one is not taken for one in another.
+    /// Counts the node's replicas of a shard, so that a position in an old replica is not used in a new one.
     func generation(of shard: Int) -> UInt64 { withStream(shard) { $0.generation } }
 
     /// Begins to have a replica of a shard: empty, or with what was on the disk.
@@ -32,7 +32,7 @@ extension Node {
         if found != nil { log?.removeFound(shard) } else { whenKept(shard, since: diskLosses) { _ in } }
     }
 
-    /// Changes what requests may do. When this returns, none acts by what held before.
+    /// Changes what requests may do. After this returns, no request uses the old state.
     func publish(_ shard: Int, _ publication: Publication) {
         directory.set(publication, of: shard)
         let context = context
@@ -43,7 +43,7 @@ extension Node {
         store?.fence()
     }
 
-    /// Ends the replica of a shard. Its records are freed by and by, in `NodeHandler.maintain`.
+    /// Ends the replica of a shard. `NodeHandler.maintain` frees its records in slices.
     func drop(_ shard: Int) {
         table.gate(shard).pointee.readsUntil.store(0, ordering: .relaxed)
         guard let store = replace(shard, with: nil) else { return }
@@ -80,7 +80,7 @@ extension Node {
         log.outdate(shard)
     }
 
-    /// What time does to the streams.
+    /// Runs the timers of the streams.
     func tickStreams() {
         let context = context
         table.settings.wallAhead.store(surroundings.wall &- context.now, ordering: .relaxed)

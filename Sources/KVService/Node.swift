@@ -12,7 +12,7 @@ import Synchronization
 /// do, is decided by the node's `ReplicationCoordinator`; requests only read the outcome, in `table` and `directory`.
 package final class Node: Sendable {
     package let name: String
-    /// Tells the processes apart that the node has had; random.
+    /// A random number that distinguishes the processes of one node.
     package let process: UInt64
     package let cluster: ClusterIdentity
     package let limits: Limits
@@ -29,11 +29,11 @@ package final class Node: Sendable {
 
     /// Nil = the node keeps its records in memory only.
     let log: NodeLog?
-    /// For how long the disks of other replicas have not had everything, in milliseconds.
+    /// How long the disks of other replicas have been behind their memory, in milliseconds.
     let othersUnflushed = Atomic<UInt64>(0)
     let surroundings: any Surroundings
     let secret: ClusterSecret
-    /// With a connection's number: what other servers prove their membership by there.
+    /// The challenge with which other servers prove their membership, together with the connection's number.
     let challenge: [UInt8]
 
     let table: ShardTable
@@ -57,7 +57,7 @@ package final class Node: Sendable {
 
     /// How a node copies shards.
     package struct CopyOptions: Sendable {
-        /// What copies may bring, all together; 0 = as much as they can.
+        /// The rate limit of all copies together. 0 = unlimited.
         package var bytesPerSecond = 0
         package var pageBytes = 256 << 10
 

@@ -5,7 +5,7 @@ import Synchronization
 
 /// GetShardContents.
 extension NodeHandler {
-    /// The work of one step of an answer, in nanoseconds by estimate: others wait for so long.
+    /// The estimated work of one step of an answer, in nanoseconds. Other requests wait that long.
     static let stepBudget = 4000
 
     /// - Returns: what writes the page; nil = the answer is in `output`, or comes later.
@@ -20,7 +20,7 @@ extension NodeHandler {
         }
         if request.copy?.part == .disk {
             guard let found = node.log?.found(shard) else {
-                // "Nothing" would be a loss.
+                // An empty answer would lose records.
                 if node.log?.isTaken(shard) == true { throw node.directory.notReady(shard) }
                 frames.response(frame.requestID, GetShardContentsResponse(), to: output)
                 return nil

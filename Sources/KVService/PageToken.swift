@@ -1,7 +1,7 @@
 import KVStorage
 
-/// Where the next page of a shard's contents begins, in the 28 bytes that a client sends back: the life of the process,
-/// the store, the place in the store. A token of another life or store is stale: the walk begins again.
+/// The position of the next page of a shard, as 28 bytes that a client sends back: the process, the store, and the
+/// position in the store. A token of another process or store is stale, and the scan must begin again.
 struct PageToken {
     let incarnation: UInt64
     let store: UInt64

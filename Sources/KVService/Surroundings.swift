@@ -1,8 +1,7 @@
 package import KVRegistry
 package import KVWire
 
-/// All that a node needs of the world: other nodes, the registry, and the time. The server's is real, a test's is
-/// simulated.
+/// All that a node needs from outside: other nodes, the registry, and the time. Tests simulate it.
 ///
 /// Completions are called once, on any thread, perhaps before the call returns.
 package protocol Surroundings: Sendable {
@@ -12,7 +11,7 @@ package protocol Surroundings: Sendable {
     var nanoseconds: UInt64 { get }
     /// The CPU time of the calling thread, in nanoseconds.
     var workNanoseconds: UInt64 { get }
-    /// The wall clock, milliseconds since 1970: only to tell how far others are from it.
+    /// The wall clock, in milliseconds since 1970.
     var wall: UInt64 { get }
 
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void)

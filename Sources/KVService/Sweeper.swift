@@ -1,33 +1,31 @@
 import KVStorage
 
-/// One thread's share of the endless passes over the stores that free what has expired: where it is, and how fast it
-/// must go.
+/// One thread's position and pace in the repeated passes over the stores that remove expired records.
 ///
-/// A pass takes about two seconds at any size, in slices. These follow each other until they are somewhat ahead of the
-/// pass's pace, and then pause until it has caught up: waking a thread costs about as much as a small slice, whose
-/// caches are cold besides. Where much is due at once, they follow each other as closely as requests leave room.
+/// A pass runs in slices, and takes about two seconds at any size. Slices run back to back until they are ahead of that
+/// pace, and then pause, because waking a thread costs as much as a small slice. With a backlog, slices run as often as
+/// requests allow.
 struct Sweeper {
     /// The shard to go on with.
     private var shard = 1
     private var slices = 0
     private var slicesOfLastPass = 1
     private var passStartedAt: UInt64 = 0
-    /// The last slice found many.
+    /// The last slice found many records that were due.
     private var hasBacklog = false
 
     /// How long a tombstone is kept, in milliseconds: longer than a write can be under way.
     static let tombstoneRetentionMilliseconds: UInt64 = 60_000
-    /// The work of a slice, in nanoseconds by estimate, which is low where no cache holds what expires. Requests wait
-    /// for no more.
+    /// The estimated work of a slice, in nanoseconds. The estimate is low if the records are not in a cache.
     private static let budget = 50_000
     /// How long a pass should take.
     private static let passMilliseconds = 2000
     /// The shortest pause worth it within a pass.
     private static let pauseMilliseconds = 20
-    /// With the pass, the most by which records outlive their deadline in memory, unless too many are due. The longer,
-    /// the less it costs where a few records expire all the time.
+    /// How long, in addition to one pass, an expired record may stay in memory unless there is a backlog. A longer lag
+    /// is cheaper when a few records expire all the time.
     private static let maxExpiryLag: UInt64 = 6000
-    /// A slice with so many changes is not the last one with many, and what is due need not wait for more.
+    /// A slice with this many changes indicates a backlog. Then due records are removed without a lag.
     private static let manyChanges = 64
 
     /// Does one slice and returns in how many milliseconds the next one is due; 0 = this one was not enough.

@@ -58,7 +58,7 @@ package struct GetRequest: RequestMessage, UnpackedMessage, Hashable {
 package struct GetResponse: UnpackedMessage, Hashable {
     package var value: [UInt8]
     package var wasFound: Bool
-    /// Where the request asks for metadata; 0 = never expires.
+    /// Set if the request asks for metadata. 0 = never expires.
     package var ttlMillisecondsRemaining: Int64
     /// Where the request asks for metadata.
     package var version: Version

@@ -12,9 +12,9 @@ package struct Hello: ConvertedMessage, Hashable {
     package var mapEpoch: UInt64
     /// The cluster's identifier; empty = not known yet.
     package var cluster: String
-    /// Tells the processes apart that the node has had.
+    /// Distinguishes the processes of one node.
     package var process: UInt64
-    /// What another server proves its membership by.
+    /// The challenge with which another server proves its membership.
     package var challenge: [UInt8]
     /// A hash of the registry's location, and the greatest revision that the server has seen there.
     package var registry: UInt64 = 0

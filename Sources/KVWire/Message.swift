@@ -8,7 +8,8 @@ package protocol Message: Sendable {
     func encode(to bytes: UnsafeMutableRawPointer) -> Int
     /// Appends the message to `output`.
     func append(to output: OutputBuffer)
-    /// Reads a message; throws INVALID_ARGUMENT for bytes that are none.
+    /// Decodes a message.
+    /// - Throws: an `RPCError` with INVALID_ARGUMENT if the bytes are malformed.
     init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError)
 }
 

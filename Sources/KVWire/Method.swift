@@ -49,8 +49,8 @@ public struct Method: Sendable, Hashable, RawRepresentable {
     package static let heartbeat = Method(rawValue: 0x0101)
     package static let gather = Method(rawValue: 0x0103)
 
-    /// Only who has proved to be another server may call it, or an operator who can read the registry as servers do.
-    /// `recover` is for those too whose token lets them administer.
+    /// Only other servers may call it, or an operator who can read the registry. A caller whose token allows
+    /// administration may also call `recover`.
     package var isForMembers: Bool { rawValue >> 8 == 1 || self == .recover }
 
     /// Every method of kv.proto with its full name (`kv.Kv.Get`), from the generated service descriptors.
@@ -65,7 +65,7 @@ public struct Method: Sendable, Hashable, RawRepresentable {
             }
         }
 
-    /// The full name, or for a number that is none of kv.proto's that.
+    /// The full name, or the number if kv.proto has no such method.
     package var name: String {
         Self.all.first { $0.method == self }?.name ?? "0x" + String(rawValue, radix: 16)
     }

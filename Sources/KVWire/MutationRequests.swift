@@ -17,7 +17,7 @@ package protocol MutationRequest: RequestMessage where Response == MutationRespo
 public struct WriteCondition: Sendable, Hashable {
     /// The key must have no value.
     public var isAbsent: Bool
-    /// The key must have a value of this version; `.none` = of any, or none.
+    /// The key's value must have this version. `.none` = the version is not checked.
     public var version: Version
 
     /// A condition with these parts.
@@ -30,7 +30,7 @@ public struct WriteCondition: Sendable, Hashable {
     /// No condition.
     @inlinable public static var none: WriteCondition { WriteCondition() }
 
-    /// Whatever is in place, the write happens.
+    /// Whether the write is unconditional.
     @inlinable
     public var isNone: Bool { !isAbsent && version.isNone }
 }

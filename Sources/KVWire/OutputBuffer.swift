@@ -69,8 +69,8 @@ public final class OutputBuffer {
         state.pointee.count = count
     }
 
-    /// Forgets the content, and gives back memory that only an unusually large content needed: more than the answers to
-    /// several Gets of large values, for which it would be taken anew each time.
+    /// Empties the buffer. It frees only unusually large memory, so that a series of Gets of large values does not
+    /// allocate each time.
     @inlinable
     public func clear() {
         state.pointee.count = 0

@@ -1,9 +1,8 @@
 package import Synchronization
 
-/// The refusal of a request for which a server has no time: written without looking at the request, from bytes made
-/// once.
+/// The answer to a shed request. Its bytes are made once, and the request is not decoded.
 package enum Overload {
-    /// How many requests this process has refused so.
+    /// How many requests this process has shed.
     package static let count = Atomic<Int>(0)
 
     /// Long enough for what waits to be answered.
@@ -30,7 +29,7 @@ package enum Overload {
                 type: .response,
                 code: error.headerCode,
                 requestID: requestID,
-                // As loaded as can be said.
+                // Report the highest load.
                 auxiliary: UInt32(UInt16.max) | UInt32(retryAfterMilliseconds) << 16,
                 payloadLength: payload.count
             ).write(to: bytes)

@@ -4,7 +4,7 @@ extension RPCError {
     /// `FrameHeader.code` of a response with this status.
     package var headerCode: UInt16 { UInt16(code.rawValue) | UInt16(reason.rawValue) << 8 }
 
-    /// The error of a RESPONSE or GOAWAY; a status of another protocol version is UNKNOWN, a reason of one is none.
+    /// Decodes the error of a RESPONSE or GOAWAY. An unknown status becomes UNKNOWN, and an unknown reason is dropped.
     package init(header: FrameHeader, payload: UnsafeRawBufferPointer) {
         let details = try? ErrorDetails(decoding: payload)
         self.init(

@@ -1,6 +1,6 @@
 internal import CKeyValueProto
 
-/// An operator's word that a node will not come back with what it had of a shard.
+/// An operator's statement that a node's copy of a shard is lost for good.
 package struct RecoverRequest: RequestMessage, ConvertedMessage, Hashable {
     package typealias Response = RecoverResponse
     package static let method = Method.recover

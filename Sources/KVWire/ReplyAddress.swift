@@ -9,7 +9,7 @@ package struct ReplyAddress: Sendable {
     private let answers: any LateAnswers
     private let connection: UInt64
     private let requestID: UInt32
-    /// Who is told, of which method, and since when it takes.
+    /// The observer of the answer, the request's method, and its start time.
     package var observer: (observer: any ReplyObserver, method: Method, start: UInt64)?
 
     package init(answers: any LateAnswers, connection: UInt64, requestID: UInt32) {

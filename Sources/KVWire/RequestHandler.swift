@@ -42,8 +42,7 @@ public struct RequestFrame {
         )
     }
 
-    /// Its caller said how long it waits, and that is no longer than this. A Store is never shed, because the
-    /// ones behind it need it.
+    /// Whether the request has a timeout of at most this value. A Store is never shed, because later Stores need it.
     package func waitsNoLonger(than patienceMilliseconds: UInt32) -> Bool {
         // Without a timeout it is 0: such a caller waits for ever.
         timeoutMilliseconds &- 1 < patienceMilliseconds && method != .store
@@ -100,10 +99,10 @@ extension LateAnswers {
     }
 }
 
-/// The service as a connection meets it: answers batches of requests on the thread that read them, or later through
+/// The service behind a connection. It answers batches of requests on the thread that read them, or later through
 /// `LateAnswers`. One handler belongs to one thread.
 package protocol RequestHandler: AnyObject, SendableMetatype {
-    /// What is handled from now on was there at once, on whatever connection.
+    /// Begins a pass of the loop. The requests that follow were all waiting at the same time.
     func beginPass()
 
     /// The loop has handled all events of this pass, and all answers of other nodes. It now writes the late answers

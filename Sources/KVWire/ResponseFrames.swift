@@ -4,8 +4,7 @@ package import KVCore
 
 /// Puts RESPONSE frames into a connection's output: a header, and behind it what protobuf-c packs. Owned by one thread.
 package final class ResponseFrames {
-    /// What the next response's header says of this server's load: how many were answered before it in this pass. Each
-    /// adds itself.
+    /// The load for the next response's header: the number of responses so far in this pass.
     @exclusivity(unchecked) package var load: UInt16 = 0
 
     package init() {}

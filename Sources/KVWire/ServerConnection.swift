@@ -15,7 +15,7 @@ package struct ServerConnection: ~Copyable {
     }
 
     package struct Progress {
-        /// How many bytes of the input are done with; the caller keeps the rest and shows it again, with more.
+        /// How many bytes of the input were consumed. The caller keeps the rest, and passes it again with more.
         package var consumed: Int
         /// How many bytes the incomplete frame at the rest's start needs in all; 0 = the rest holds whole frames
         /// (`output` reached its limit first).
@@ -33,8 +33,8 @@ package struct ServerConnection: ~Copyable {
     /// A payload longer than this is not worth skipping: the connection ends.
     private static let longestSkip = 1 << 30
 
-    /// Requests whose callers wait no longer than this, in milliseconds, are refused as overloaded, unread; 0 = none,
-    /// `UInt32.max` = all that have a timeout. Set by the owner.
+    /// Requests with a timeout up to this value, in milliseconds, are shed. 0 = none, `UInt32.max` = all that have a
+    /// timeout. The owner sets it.
     package var refusedTimeout: UInt32 = 0
     /// Requests whose answers come later. The owner takes off those that have come.
     package var owedCount = 0
@@ -134,7 +134,7 @@ package struct ServerConnection: ~Copyable {
 
     /// The beginning of the answer to a request that waited for its turn.
     package struct Begun {
-        /// How many bytes of the input are done with.
+        /// How many bytes of the input were consumed.
         package var consumed: Int
         package var method: Method
         /// What is left to do; nil = nothing.
@@ -207,7 +207,7 @@ package struct ServerConnection: ~Copyable {
                     let request = RequestFrame(header, payload: payload, connection: number)
                     if !request.method.isShort {
                         if count > 0 { break scan }
-                        // An anonymous client's is refused, which needs no turn.
+                        // An anonymous client's request is refused at once, so it needs no turn.
                         guard handler.isAnonymous(connection: number) else {
                             return Progress(consumed: parsed, bytesNeeded: 0, closes: false, awaitsTurn: true)
                         }
@@ -238,7 +238,7 @@ package struct ServerConnection: ~Copyable {
                     }
                 case .frame(let header, _), .tooLarge(let header): other = header
                 }
-                // Whatever is no request is answered after the requests before it.
+                // Handle any other frame after the requests before it.
                 if count > 0 { break scan }
                 if mayGrow(for: other, handler) { continue scan }
                 progress.consumed = parsed + FrameHeader.byteCount
@@ -292,7 +292,8 @@ package struct ServerConnection: ~Copyable {
         return count - 1
     }
 
-    /// A frame that is no request, or too large a one: its header decides. Returns false when it ends the connection.
+    /// Handles a frame that is not a request, or is too large, by its header alone. Returns false if the connection
+    /// ends.
     private mutating func handleHeader(_ header: FrameHeader, now: UInt64, output: OutputBuffer) -> Bool {
         if header.payloadLength > Self.longestSkip {
             refuse("a frame of \(header.payloadLength) bytes", now: now, output: output)

@@ -63,7 +63,7 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case tooLarge = 10
     /// RESOURCE_EXHAUSTED: the server sheds load; again after retry-after.
     case overloaded = 11
-    /// FAILED_PRECONDITION: the page token is of an earlier life of the server; begin again.
+    /// FAILED_PRECONDITION: the page token is from an earlier process of the server; begin again.
     case stalePage = 12
     /// UNAVAILABLE: no process listens at the node's address. Made by clients; no server sends it.
     case refused = 13

@@ -56,7 +56,7 @@ package struct ShardStatus: Sendable, Hashable {
     }
 }
 
-/// What clients and other nodes hold of a server.
+/// The use of a server's connections, and of their memory.
 package struct ConnectionUsage: Sendable, Hashable {
     package var count = 0
     package var limit = 0
@@ -93,7 +93,7 @@ package struct GetStatusResponse: ConvertedMessage, Hashable {
     package var registry: String
     /// What an operator should know of, in words, with the command that helps.
     package var problems: [String]
-    /// What has happened, and keeps nobody from anything now.
+    /// Past events that need no action now.
     package var notices: [String]
     package var connections = ConnectionUsage()
 

@@ -18,7 +18,7 @@ package struct View: ConvertedMessage, Hashable {
 
     /// What a request names in place of a view's number.
     package enum Number {
-        /// The request was not routed by a view: any node of the shard sees to it.
+        /// The request was not routed by a view. Any node of the shard answers or forwards it.
         package static let none: UInt64 = 0
         /// The sender does not know the view and asks to be told. No view has this number.
         package static let unknown: UInt64 = 1

@@ -18,7 +18,7 @@ package enum JSONValue: Equatable {
         }
     }
 
-    /// What it is, with its article, for messages.
+    /// The name of the value's type with its article, for messages.
     package var kind: String {
         switch self {
         case .null: "null"

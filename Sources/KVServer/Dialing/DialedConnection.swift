@@ -24,7 +24,7 @@ final class DialedConnection {
         var order = -1
     }
 
-    /// Timeouts are met to within this time, so that many of them cost few looks at the slots.
+    /// The precision of timeouts. Many timeouts then need few scans of the slots.
     private static let timeoutGrainMilliseconds: UInt64 = 5
     private static let maxRequests = 1 << 20
     /// The largest frame of a node that has not proved who it is.
@@ -119,7 +119,7 @@ final class DialedConnection {
         var length = socklen_t(MemoryLayout<Int32>.size)
         getsockopt(socket, SOL_SOCKET, SO_ERROR, &failure, &length)
         guard failure == 0 else { return connectFailed(failure) }
-        // The system can connect a socket to itself where nobody listens.
+        // If no process listens, the system can connect a socket to itself.
         guard let peer = BoundAddress(ofPeer: socket) else { return }
         guard peer != BoundAddress(of: socket) else { return connectFailed(ECONNREFUSED) }
         phase = .greeting
@@ -288,7 +288,7 @@ final class DialedConnection {
         return isEnded ? nil : count
     }
 
-    /// Sends what TLS itself has to say after `step`, also why it fails.
+    /// Runs `step`, and sends the TLS handshake messages or alerts that it made.
     /// - Returns: false = the connection has ended.
     private func exchangeTLS(_ step: () throws(TLSError) -> Void) -> Bool {
         var failure: RPCError?
@@ -302,7 +302,7 @@ final class DialedConnection {
         return failure == nil
     }
 
-    /// - Returns: how many bytes are done with.
+    /// - Returns: the number of bytes consumed.
     private func handleFrames(_ bytes: UnsafeRawBufferPointer) -> Int {
         var consumed = 0
         while !isEnded {
@@ -318,7 +318,7 @@ final class DialedConnection {
         return bytes.count
     }
 
-    /// - Throws: what ends the connection.
+    /// - Throws: an `RPCError` that ends the connection.
     private func handle(_ header: FrameHeader, _ payload: UnsafeRawBufferPointer) throws(RPCError) {
         switch (FrameType(rawValue: header.type), phase) {
         case (.response, .open):
@@ -347,7 +347,7 @@ final class DialedConnection {
             open()
         case (.goAway, _):
             let cause = RPCError(header: header, payload: payload)
-            // A server that speaks TLS, or another protocol, will say the same to the next attempt.
+            // A server that speaks TLS or another protocol will refuse the next attempt too.
             let reason: Reason = cause.code == .invalidArgument && !isOpen ? .stranger : .draining
             retire(RPCError(.unavailable, "the node ends the connection: \(cause.message)", reason: reason))
         default: break
@@ -356,7 +356,7 @@ final class DialedConnection {
 
     // MARK: Timeouts, and the end
 
-    /// Fails the requests whose time is over. It reads first: this process may have stood still, and not the node.
+    /// Fails the requests that have timed out. It reads first, because this process may have stalled, and not the peer.
     func expire(now: UInt64) {
         guard nextDeadline <= now else { return loop.planTimeout(at: nextDeadline) }
         if case .connecting = phase { finishConnecting() }

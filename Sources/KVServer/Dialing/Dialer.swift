@@ -73,7 +73,7 @@ package final class Dialer: Sendable {
         revision.add(1, ordering: .releasing)
     }
 
-    /// Why the recent attempts to connect failed, for the nodes at whose address a stranger answers or TLS fails.
+    /// The errors of recent attempts to connect, by node, where the wrong peer answered or TLS failed.
     package var strangers: [String: String] {
         let now = Self.now
         return state.withLock { $0.strangers }.compactMapValues {

@@ -23,7 +23,7 @@ final class LoopDialer {
         let address: Dialer.Address
         var lanes = [DialedConnection?](repeating: nil, count: Lane.allCases.count)
         var failedAttempts = 0
-        /// What the last attempt to connect met. Until `retryAt`, requests without a connection fail with it.
+        /// The error of the last attempt to connect. Until `retryAt`, requests without a connection fail with it.
         var failure: (error: RPCError, retryAt: UInt64)?
 
         init(_ address: Dialer.Address) { self.address = address }
@@ -143,7 +143,7 @@ final class LoopDialer {
     func noteAttempt(of connection: DialedConnection, failure: RPCError?) {
         guard let peer = peers[connection.node], peer.address == connection.address else { return }
         let (least, most) = (Self.backoffMilliseconds.lowerBound, Self.backoffMilliseconds.upperBound)
-        // A stranger stays until an operator acts.
+        // A wrong peer stays wrong until an operator acts, so retry less often.
         let wait = failure?.reason == .stranger ? 4 * most : min(least << min(peer.failedAttempts, 8), most)
         peer.failedAttempts = failure == nil ? 0 : peer.failedAttempts + 1
         peer.failure = failure.map { ($0, Dialer.now + wait) }

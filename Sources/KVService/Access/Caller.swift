@@ -1,7 +1,7 @@
 import KVSecurity
 import KVWire
 
-/// What a connection has shown of itself, and what that lets it do now.
+/// The credentials that a connection has presented, and the permissions that they give.
 struct Caller {
     enum Proof {
         case nothing

@@ -1,8 +1,8 @@
 package import KVSecurity
 package import KVWire
 
-/// Stands before the handler of a server that has a list of who may do what, and lets through what the list allows.
-/// Without a list there is none, and requests pay nothing for it.
+/// Wraps the handler of a server with an access list, and passes on only the allowed requests. A server without a list
+/// does not use it.
 package final class GuardedHandler: RequestHandler {
     private let handler: NodeHandler
     private let rules: AccessRules
@@ -103,7 +103,7 @@ package final class GuardedHandler: RequestHandler {
 
     package func maintain(now: UInt64) -> Int { handler.maintain(now: now) }
 
-    /// How many requests at the start need no word from here.
+    /// Counts the requests at the start that can go straight to the handler.
     private func countAllowed(_ requests: Slice<UnsafeBufferPointer<RequestFrame>>) -> Int {
         requests.firstIndex { !isAllowed($0) }.map { $0 - requests.startIndex } ?? requests.count
     }
@@ -119,7 +119,7 @@ package final class GuardedHandler: RequestHandler {
         return caller.refusal(of: request.method, at: handler.node.name)
     }
 
-    /// What the handler is not to see.
+    /// Answers a request that must not reach the handler.
     private func answer(_ request: RequestFrame, to output: OutputBuffer) {
         do throws(RPCError) {
             if let refusal = refusal(of: request) { throw refusal }

@@ -12,8 +12,7 @@ extension Method {
         case membership
     }
 
-    /// A method that is new in kv.proto is the operator's until it has a line here; one that is not there has no answer
-    /// that tells anything.
+    /// A method that is not listed here needs an operator's permission. An unknown method reveals nothing.
     var need: Need {
         switch self {
         case .authenticate, .introduce: .nothing

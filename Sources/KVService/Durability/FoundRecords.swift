@@ -3,7 +3,7 @@ package import KVLog
 package import KVSharding
 package import KVStorage
 
-/// What a node finds on its disk at its start, by shard. Whether it is of use is for the shards' views to say (R10).
+/// The records that a node finds on its disk at its start, by shard. The views decide whether they are used (R10).
 package struct FoundRecords: Sendable {
     let stores: [Int: ShardStore]
     /// As the node registers it.
@@ -30,7 +30,7 @@ package struct FoundRecords: Sendable {
             store.expect(min(Int(clamping: count), recovery.bytes / 8))
         }
         var newestVersions = [Version](repeating: .none, count: shardCount)
-        // Their first reader is alone with the records, or compares them before.
+        // Their first reader has exclusive access to the records, or compares them first.
         var loader = BulkLoader(stores: stores, pool: pool, now: now)
         while loader.isComplete,
             recovery.loadNext({ record in
@@ -63,10 +63,10 @@ package struct FoundRecords: Sendable {
 }
 
 extension RecordLog {
-    /// So often a node may start while a shard waits for another node. After that its disk counts as an older one.
+    /// How often a node may restart while a shard waits for another node. After that, its disk counts as outdated.
     private static let keptIncarnations = 256
 
-    /// Whose records the log has from now on. Only then may others count on them.
+    /// Writes the new incarnation to the log. Other nodes may rely on this disk only after that.
     /// - Returns: false = the disk fails.
     package func begin(incarnation: UInt64, now: UInt64) -> Bool {
         let earlier = NodeNote.numbers(note(NodeNote.incarnation) ?? []).prefix(Self.keptIncarnations)

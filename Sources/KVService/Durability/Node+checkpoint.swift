@@ -68,7 +68,8 @@ extension Node {
     }
 
     private func beginCheckpoint(_ log: NodeLog, isWanted: Bool) -> CheckpointRun? {
-        // A complete one says that nothing is missing: not before other disks have told what was.
+        // A complete checkpoint claims that no record is missing. So wait until other disks have supplied the missing
+        // ones.
         if log.hasFoundLess, log.hasFound || replication.withLock(\.isMergingDisks) { return nil }
         let isWorthIt = log.records.wantsCheckpoint(liveBytes: pool.allocatedBytes)
         if let shortage = log.shortage.withLock({ $0 }), surroundings.now < shortage.retryAt { return nil }
@@ -94,8 +95,8 @@ extension Node {
         log.shortage.withLock { $0 = (bytes, surroundings.now + Self.retryMilliseconds) }
     }
 
-    /// All shards have left that were to leave, and the disk still has their records. A restore from it would bring
-    /// back keys that their new nodes delete.
+    /// Whether all planned moves are over and the disk still has records of shards that left. A restore from it would
+    /// bring back keys that their new nodes have deleted.
     private func hasGivenShardsAway(_ log: NodeLog) -> Bool {
         let outdated = log.outdatedShards
         guard !outdated.isEmpty, let map = replication.withLock({ $0.map }) else { return false }
@@ -159,7 +160,7 @@ extension Node {
         return run.shard > shardCount
     }
 
-    /// By shard, of the tombstones that the checkpoint lacks.
+    /// For each shard, the version of the newest tombstone that the checkpoint lacks.
     private func horizons(_ log: NodeLog) -> [UInt64] {
         withStores {
             (1...shardCount).map { shard in
@@ -174,7 +175,7 @@ extension Node {
 
 /// Small facts that the log keeps beside the records.
 enum NodeNote {
-    /// The last one that wrote to the disk.
+    /// The last incarnation that wrote to the disk.
     static let incarnation = "incarnation"
     /// The version of each shard's newest removed tombstone.
     static let horizons = "horizons"

@@ -4,11 +4,11 @@ import KVSharding
 import KVStorage
 import Synchronization
 
-/// The node's records on their way to its disk, and what its disk held at the start.
+/// The node's log, and the records that its disk held at the start.
 final class NodeLog: Sendable {
-    /// What waits until all is on the disk that was in the log before.
+    /// A callback that waits until all earlier records of the log are on the disk.
     private struct Barrier: Sendable {
-        /// Nil = whatever the log has besides. Otherwise no outdated record of this shard may be left.
+        /// If set, the barrier also waits until the disk has no outdated record of this shard.
         let shard: Int?
         /// The flushes that had begun before.
         let flushCount: Int
@@ -28,7 +28,7 @@ final class NodeLog: Sendable {
         var isFlushWanted = false
         /// What the disk held, by shard, until the shard's view says what becomes of it.
         var found: [Int: ShardStore]
-        /// Shards of which it held something that is not here any more.
+        /// Shards whose found records have been used or discarded.
         var taken: Set<Int> = []
         /// Shards of which the disk has records that count no more, and the checkpoint that leaves them out.
         var outdated: [Int: Int] = [:]
@@ -41,7 +41,7 @@ final class NodeLog: Sendable {
 
     let records: RecordLog
     let isDurableByDefault: Bool
-    /// Of what the disk held at the start, something was missing.
+    /// Some records were missing on the disk at the start.
     let hasFoundLess: Bool
     /// The newest version that the disk held at the start, for each shard.
     private let foundVersions: [Version]
@@ -101,7 +101,7 @@ final class NodeLog: Sendable {
         wakeUp?()
     }
 
-    /// Flushes, and tells those who wait.
+    /// Flushes, and runs the callbacks that waited for it.
     func flush(now: UInt64) {
         let number = state.withLock { state in
             state.flushCount += 1
@@ -123,7 +123,7 @@ final class NodeLog: Sendable {
         for barrier in barriers { barrier.completion(isFlushed && barrier.lossCount == lossCount) }
     }
 
-    /// For how long the disk has not had everything, in milliseconds.
+    /// How long the disk has been behind the memory, in milliseconds.
     func unflushed(now: UInt64) -> UInt64 { now - min(now, completeAt.load(ordering: .relaxed)) }
 
     // MARK: Deadlines

@@ -17,7 +17,7 @@ package final class RequestMeter: Sendable {
     private static let codeCount = StatusCode.allCases.count
     /// The sum of the times, then the buckets.
     private static let timeCount = bounds.count + 2
-    /// Of so many batches one is timed: a look at the clock costs as much as a small part of a request.
+    /// One batch in this many is timed, because reading the clock has a measurable cost.
     private static let sample = 64
 
     private let requests = Counters(methodCount)

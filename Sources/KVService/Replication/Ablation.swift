@@ -22,7 +22,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     case admission
     /// R14: a replica joins before its disk has what it copied, and nothing else.
     case kept
-    /// R14: tombstones go though a disk may have what they hide.
+    /// R14: tombstones are removed though a disk may still have the values that they hide.
     case tombstones
     /// R14: a durable write waits only for the primary's disk.
     case flushed

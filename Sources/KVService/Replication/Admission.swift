@@ -3,8 +3,8 @@ package import KVRegistry
 import KVSharding
 package import KVWire
 
-/// Decides whether a new process may register. It has no memory, so it asks the running servers and its disk whether
-/// the registry tells the truth (R12), and whether its node runs already (R10).
+/// Decides whether a new process may register. It asks the running servers and its own disk whether the registry is up
+/// to date (R12), and whether its node runs already (R10).
 package struct Admission: Sendable {
     private let node: String
     private let registry: String

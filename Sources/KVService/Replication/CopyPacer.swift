@@ -1,8 +1,8 @@
-/// Keeps what copies bring below a rate, so that requests have the machine for themselves most of the time.
+/// Limits the rate of copies, so that they leave most of the machine to requests.
 struct CopyPacer: Sendable {
     /// 0 = as fast as it goes.
     let bytesPerSecond: Int
-    /// When what was brought is paid for, in microseconds of the clock of `pause`.
+    /// When the rate limit has covered all bytes copied so far, in microseconds of the clock of `pause`.
     private var paidAt: UInt64 = 0
 
     init(bytesPerSecond: Int) { self.bytesPerSecond = bytesPerSecond }

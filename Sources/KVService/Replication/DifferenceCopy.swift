@@ -17,7 +17,7 @@ final class DifferenceCopy: Sendable {
     private let copier: ShardCopier
     private let log: NodeLog
     private let found: ShardStore
-    /// Those that differ.
+    /// The buckets that differ.
     private let buckets = Mutex(BucketSet(bits: []))
     /// How far the member's wall clock is ahead of this node's monotonic one, modulo 2^64. The disk has its deadlines by
     /// the wall clock, and this node's may be wrong after a start.
@@ -59,7 +59,7 @@ final class DifferenceCopy: Sendable {
         ShardCopier.run(steps[...], completion)
     }
 
-    /// The member knows these keys better.
+    /// Forgets the found records of these keys, because the member's records replace them.
     @Sendable private func forget(_ page: GetShardContentsResponse) {
         for value in page.values {
             if let own = remove(value.key), own > value.version { outdateLog() }

@@ -4,10 +4,9 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// The node's side of replication: does at once what concerns the node, in the order of the decisions, and then asks
-/// others.
+/// Runs the coordinator's actions: first the local ones, in order, and then the requests to other nodes.
 extension Node {
-    /// What a step brings about beyond the node's own state.
+    /// The effects of a step outside of the node's own state.
     struct Outcome {
         var heartbeat: HeartbeatResponse?
         var recovery: RecoverResponse?
@@ -18,7 +17,7 @@ extension Node {
     /// What the registry holds, at first, or what changed in it.
     package func registryChanged(_ entries: [RegistryEntry]) { step(.registry(entries)) }
 
-    /// Lets time pass; expected about every 50 ms.
+    /// Runs the timers. Call it about every 50 ms.
     package func tick() {
         step(.tick)
         tickStreams()

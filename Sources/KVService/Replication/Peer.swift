@@ -1,12 +1,12 @@
 import KVCore
 
-/// What a node knows of another one: whether it lives, and which leave to read they have given each other.
+/// What a node knows of another node: whether it is alive, and which grants they have given each other.
 struct Peer: Sendable {
     let name: String
     /// Since when it is known; silence counts from then.
     let knownSince: UInt64
 
-    /// As it last said.
+    /// The values from its last answer.
     var process: UInt64 = 0
     /// When the last heartbeat was sent that it answered.
     var contactAt: UInt64 = 0
@@ -16,7 +16,7 @@ struct Peer: Sendable {
     /// Until when it lets this node read, and which of its processes said so.
     var grantUntil: UInt64 = 0
     var grantingProcess: UInt64 = 0
-    /// Until when it may read for all this node knows, by its processes.
+    /// For each of its processes, the end of the last grant that this node gave it.
     var granted: [UInt64: UInt64] = [:]
     /// How many shards are about to be taken from it: it gets no grant meanwhile (R8).
     var dropCount = 0
@@ -24,9 +24,9 @@ struct Peer: Sendable {
     var knownChange: UInt64 = 0
     var hasRoom = true
     var isLeaving = false
-    /// Until when its disk has everything; nil = it has not said it.
+    /// The time up to which its disk has all records. Nil = it has not reported that.
     var flushedAt: UInt64?
-    /// Its disk has not had everything for long: no write can be durable there.
+    /// Its disk is far behind, so no write can be durable there.
     var isDiskBehind = false
     /// How far its wall clock is ahead of this node's, in milliseconds.
     var clockAhead: Int64 = 0
@@ -36,7 +36,7 @@ struct Peer: Sendable {
     var askAt: UInt64 = 0
     /// It answered heartbeats but no Store; until then it counts as silent.
     var stuckUntil: UInt64 = 0
-    /// What was made of it when time last passed.
+    /// Its state at the last tick.
     var isSilent = false
     var isReported = false
 

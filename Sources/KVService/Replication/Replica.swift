@@ -40,11 +40,11 @@ struct Replica: Sendable {
     var primarySince: UInt64 = 0
     /// It has the tails of all other replicas.
     var isReady = false
-    /// Who has told it, and who is being asked.
+    /// The nodes that have sent their tails, and those that are being asked.
     var gathered: Set<String> = []
     var gathering: Set<String> = []
     var gatherAt: UInt64 = 0
-    /// It was the primary, and the next one has not asked yet what it has taken.
+    /// It was the primary, and the next primary has not asked for its tail yet.
     var owesHandover = false
     /// It is this shard's turn to go to the primary that the map prefers.
     var mayHandOver = false
@@ -59,7 +59,7 @@ struct Replica: Sendable {
     var dropping: Set<String> = []
     /// The answer to a proposal was lost.
     var isInDoubt = false
-    /// Nodes that will not come back with what they had, by an operator's word.
+    /// Nodes whose copies an operator has declared lost.
     var givenUp: Set<String> = []
 
     init(shard: Int) { self.shard = shard }

@@ -3,7 +3,7 @@ import KVWire
 
 /// Gets the records that a joining replica (R9) or a new primary (S7) lacks.
 extension ReplicationCoordinator {
-    /// What was on the disk is of no use once others go on without it, and no copy can spare anything by it.
+    /// Forgets the records found on the disk once the shard runs without them and they cannot shorten a copy.
     mutating func forgetDiskIfPossible(_ shard: Int) {
         let replica = replicas[shard - 1]
         guard incarnation > 0, !replica.hasForgottenDisk, let view = replica.view, let map else { return }

@@ -5,12 +5,12 @@ import KVWire
 extension ReplicationCoordinator {
     enum Decision {
         case stay
-        /// Nothing for now; time alone may change that.
+        /// No change now. Decide again later, even without new input.
         case wait
         case change(ShardView)
     }
 
-    /// What becomes of a member that is not in order.
+    /// What happens to a faulty member.
     private enum Fate {
         case stays
         /// It may still answer reads.
@@ -106,7 +106,7 @@ extension ReplicationCoordinator {
             return .change(next)
         }
         if isPrimary(replica), minMembers(of: next, replica) != view.minMembers { return .change(next) }
-        // Equal: a change whose outcome is unknown is taken back for certain.
+        // If the outcome of a proposal is unknown, propose even the same replicas, to supersede it.
         if next.hasSameReplicas(as: view) && !replica.isInDoubt { return waits ? .wait : .stay }
         return .change(next)
     }

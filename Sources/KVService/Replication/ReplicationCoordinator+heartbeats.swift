@@ -12,7 +12,7 @@ extension ReplicationCoordinator {
         }
         let hasEnded = ended.contains(peers[index].process)
         let wasExpected = peers[index].contactAt > 0 || now > peers[index].knownSince + 5 * times.lease
-        // Later than the shards go on: a node that only stutters is no news.
+        // Report later than the failover happens, so that a short stall is not logged.
         let heardAt = max(peers[index].contactAt, peers[index].knownSince, awakeAt)
         let isLost = wasExpected && (hasEnded || now > heardAt + 2 * times.lease)
         guard isLost != peers[index].isReported else { return }
@@ -26,7 +26,7 @@ extension ReplicationCoordinator {
         )
     }
 
-    /// Of processes that do not answer, the system may know that they have ended: then nobody has to wait for them.
+    /// Asks the system whether silent processes have ended. No node has to wait for a process that has ended.
     mutating func findEnded() {
         guard now >= findEndedAt else { return }
         var processes: Set<UInt64> = []
@@ -63,7 +63,7 @@ extension ReplicationCoordinator {
             peers[index].knownChange = response.change
             peers[index].isLeaving = response.isLeaving
             if response.isGranted {
-                // R7: it counts from the moment of the question.
+                // R7: a grant counts from the time at which the heartbeat was sent.
                 let start = ablations.contains(.sentAt) ? now : sentAt
                 peers[index].grantUntil = start + times.held
                 peers[index].grantingProcess = response.process
@@ -87,8 +87,8 @@ extension ReplicationCoordinator {
         }
     }
 
-    /// For how long the disk of another member of this node's shards has not had everything, in milliseconds; less than
-    /// a few heartbeats count as nothing.
+    /// The longest lag of the disks of the other members of this node's shards, in milliseconds. A lag below a few
+    /// heartbeats counts as 0.
     var longestUnflushed: UInt64 {
         var longest = 5 * times.lease
         for peer in peers where hasDisk(peer.name) {
@@ -137,7 +137,7 @@ extension ReplicationCoordinator {
         )
         response.isLeaving = isLeaving
         defer { actions.append(.answerHeartbeat(response)) }
-        // Names of strangers are not kept.
+        // Keep no state for unknown nodes.
         guard incarnation > 0, peerIndex[request.node] != nil else { return }
         let index = peer(request.node)
         heard(of: index, process: request.process)

@@ -71,7 +71,7 @@ extension ReplicationCoordinator {
         }
         let isNowPrimary = isPrimary(replicas[shard - 1])
         change(shard) { [ablations] replica in
-            // S7: it decides nothing before it knows what the others have taken.
+            // S7: a new primary orders nothing before it has the tails of the others.
             if isNowPrimary && !wasPrimary {
                 replica.isReady = view.began == view.number && view.recovering.isEmpty || ablations.contains(.gather)
                 replica.primarySince = view.number

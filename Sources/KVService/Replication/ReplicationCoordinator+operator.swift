@@ -1,7 +1,7 @@
 import KVSharding
 import KVWire
 
-/// What an operator sees and says.
+/// The operator's status and commands.
 extension ReplicationCoordinator {
     func state(of replica: Replica) -> ShardState {
         let isWanted = map?.members(of: replica.shard).contains(node) == true
@@ -27,7 +27,7 @@ extension ReplicationCoordinator {
         mark(request.shard)
     }
 
-    /// The operator's word does not hold for a node that is back.
+    /// Cancels an operator's `recover` for a node that has come back.
     mutating func forgetGivenUp(_ name: String) {
         for index in replicas.indices { replicas[index].givenUp.remove(name) }
     }

@@ -1,19 +1,19 @@
 import KVSharding
 import KVWire
 
-/// What is wrong, in words, with the command that helps.
+/// Describes problems, each with the command that helps.
 ///
-/// All nodes say the same of one thing, so that the cluster's status names it once. A line about shards begins with
-/// their numbers, `shards 1, 4: …`: the status unites those of all nodes.
+/// All nodes describe a problem in the same words, so that the cluster's status lists it once. A line about shards
+/// begins with their numbers (`shards 1, 4: …`), and the status merges those lists.
 extension ReplicationCoordinator {
-    /// For so long an operator is told of a loss.
+    /// How long a loss is reported.
     private static let lossMilliseconds: UInt64 = 24 * 3600 * 1000
-    /// For so long a loss is a problem, and the cluster is not called ready.
+    /// How long a loss counts as a problem, so that the cluster is not ready.
     private static let freshLossMilliseconds: UInt64 = 600_000
-    /// A clock that is further off is worth a word.
+    /// A greater difference between clocks is reported.
     static let clockMilliseconds: Int64 = 2000
 
-    /// What is over, and worth a word for a day.
+    /// Past events, which are reported for a day.
     var notices: [String] { lossLines(within: Self.lossMilliseconds) }
 
     private func lossLines(within milliseconds: UInt64) -> [String] {
@@ -43,7 +43,7 @@ extension ReplicationCoordinator {
         return lossLines(within: Self.freshLossMilliseconds) + problems + clockProblems
     }
 
-    /// Shards that wait for other nodes. Those may be well, so only the cluster's status advises `shardkv recover`.
+    /// Shards that wait for other nodes. Those may be healthy, so only the cluster's status advises `shardkv recover`.
     private var waitingProblems: [String] {
         var shards: [[String]: [Int]] = [:]
         for replica in replicas {
@@ -60,7 +60,7 @@ extension ReplicationCoordinator {
         "writes are refused, since they need \(view.minMembers) members, not \(view.members.count)"
     }
 
-    /// Only the primary speaks: another node may know an old view.
+    /// Only the primary reports this, because another node may have an old view.
     private var minimumProblems: [String] {
         var shards: [String: [Int]] = [:]
         for replica in replicas where isPrimary(replica) {
@@ -72,7 +72,7 @@ extension ReplicationCoordinator {
         }
     }
 
-    /// The clock that differs from most others is the wrong one; of two, nobody knows which.
+    /// The clock that differs from most others is the wrong one. With two nodes, that cannot be decided.
     private var clockProblems: [String] {
         let others = peers.filter { map?.nodes[$0.name] != nil && $0.contactAt > 0 && !$0.isReported }
         let clocks = ([(name: node, ahead: Int64(0))] + others.map { ($0.name, $0.clockAhead) }).sorted {
@@ -89,7 +89,7 @@ extension ReplicationCoordinator {
         return wrong.sorted().map { "the clock of \($0) differs from the other nodes' \(limit): set it (NTP)" }
     }
 
-    /// All of them: the status unites such lists.
+    /// Lists all shards, because the status merges such lists.
     private static func list(_ shards: [Int]) -> String {
         "shard\(shards.count == 1 ? "" : "s") \(shards.sorted().map(String.init).joined(separator: ", "))"
     }

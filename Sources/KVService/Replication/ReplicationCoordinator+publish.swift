@@ -33,7 +33,7 @@ extension ReplicationCoordinator {
             redirect: redirect
         )
         if published[shard - 1] == publication { return }
-        // A lease that other replicas had a part in is none for these.
+        // The old lease came from other replicas, so it is not valid in this view.
         leases[shard - 1] = 0
         hasNewGrants = true
         actions.append(.lease(shard, until: 0))
@@ -62,7 +62,7 @@ extension ReplicationCoordinator {
         var until = UInt64.max
         for other in view.replicas where other.node != node {
             let index = peerIndex[other.node]!
-            // A second process of that node cannot speak for the replica, which may still live.
+            // A grant from a second process of that node does not count, because the replica's process may still run.
             guard peers[index].grantingProcess == other.process || ablations.contains(.twins) else { return 0 }
             until = min(until, peers[index].grantUntil)
         }

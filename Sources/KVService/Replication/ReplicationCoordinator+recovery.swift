@@ -90,7 +90,7 @@ extension ReplicationCoordinator {
         }
     }
 
-    /// Damaged disks, and those of nodes that had left the shard before it was lost: better than nothing.
+    /// The last resort: damaged disks, and disks of nodes that had left the shard before it was lost.
     func olderDisks(of view: ShardView, _ replica: Replica) -> [ShardView.Replica] {
         let names = Set(disks(of: view, replica).map(\.node) + (map?.members(of: replica.shard) ?? []))
         return names.sorted().compactMap { name in

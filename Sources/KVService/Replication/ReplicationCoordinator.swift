@@ -41,7 +41,8 @@ struct ReplicationCoordinator: Sendable {
     var replicas: [Replica]
     /// How often a shard has lost its records and gone on at this process.
     var lossCount = 0
-    /// Shards of this step that the others went on with alone, and those that began empty by who had lost them.
+    /// For this step: the shards that dropped this node, and those that began empty, grouped by the nodes that lost
+    /// them.
     var dropped: [Int] = []
     var lost: [RecordLoss: [Int]] = [:]
 
@@ -49,7 +50,7 @@ struct ReplicationCoordinator: Sendable {
     var changeCount: UInt64 = 0
     /// Shards to reconcile in this step.
     var marked: [Int] = []
-    /// Shards for which only time has to pass.
+    /// Shards that wait for a timer.
     var waiting: Set<Int> = []
     /// Shards whose view should change.
     var changing: Set<Int> = []
@@ -68,7 +69,7 @@ struct ReplicationCoordinator: Sendable {
     var now: UInt64
     var wall: UInt64 = 0
     var tickedAt: UInt64
-    /// When this process last went on after it had stood still: nobody was silent meanwhile but itself.
+    /// When this process last resumed after a stall. Other nodes do not count as silent during the stall.
     var awakeAt: UInt64
     var actions: [ReplicationAction] = []
 
@@ -101,7 +102,7 @@ struct ReplicationCoordinator: Sendable {
     mutating func step(_ input: ReplicationInput, now: UInt64, wall: UInt64) -> [ReplicationAction] {
         self.now = max(self.now, now)
         self.wall = wall
-        // R8: a process that stood still has not given the others a chance. Any input may be the first after that.
+        // R8: a stalled process could not hear the others. Any input may be the first after a stall.
         if self.now > tickedAt + times.heartbeat { awakeAt = self.now }
         switch input {
         case .registry(let entries): for entry in entries { take(entry) }

@@ -6,13 +6,13 @@ package import KVWire
 enum ReplicationInput: Sendable {
     /// What the registry holds, or what changed in it.
     case registry([RegistryEntry])
-    /// What became of the changes that were wanted.
+    /// The outcome of the proposed changes.
     case replaced(Result<[RegistryOutcome], RegistryError>)
     /// Time has passed: expected about every 50 ms.
     case tick
     /// Another node asks for a grant; answered by an action of the same step.
     case heartbeat(HeartbeatRequest)
-    /// What became of this node's own question, and when that was sent.
+    /// The outcome of this node's own heartbeat, and when it was sent.
     case heartbeatEnded(node: String, sentAt: UInt64, Result<HeartbeatResponse, RPCError>)
     /// Processes that the system knows to have ended.
     case ended(Set<UInt64>)
@@ -22,7 +22,7 @@ enum ReplicationInput: Sendable {
     case gathered(shard: Int, view: UInt64, node: String, isDone: Bool)
     /// The primary of this view has asked this node for its tail.
     case handedOver(shard: Int, view: UInt64)
-    /// A node does not answer to what it is given to store.
+    /// A node does not answer Stores.
     case unanswered(node: String)
     /// The shard needs a view whose number is above this one. Only the primary acts on it.
     case raiseView(shard: Int, above: UInt64)
@@ -34,7 +34,7 @@ enum ReplicationInput: Sendable {
 
 /// What a `ReplicationCoordinator` wants done, in this order.
 enum ReplicationAction: Sendable {
-    // On this node, done before anything else happens to it.
+    // Local actions, which run before the next input.
 
     /// Have a store for the shard: empty, or with what was on the disk.
     case host(Int, fromDisk: Bool)
@@ -42,15 +42,15 @@ enum ReplicationAction: Sendable {
     case forgetDisk(Int)
     /// Forget the shard's records and its store.
     case drop(Int)
-    /// When this is done, no request acts by what held before.
+    /// After this action, no request uses the old state.
     case publish(Int, Publication)
-    /// Until when reads of a shard need nobody else.
+    /// The end of a shard's lease. Until then, reads need no other replica.
     case lease(Int, until: UInt64)
     case answerHeartbeat(HeartbeatResponse)
     case answerRecover(RecoverResponse)
     case report(ReplicationEvent)
 
-    // With others, done at leisure.
+    // Actions that involve other nodes, and run asynchronously.
 
     case askForGrant(node: String, HeartbeatRequest)
     case replace([RegistryChange])

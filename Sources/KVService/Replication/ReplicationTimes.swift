@@ -5,7 +5,7 @@ import KVCore
 package struct ReplicationTimes: Sendable {
     /// How long a grant lets another replica answer reads.
     package let lease: UInt64
-    /// What the holder counts of it, since clocks drift.
+    /// The part of a lease that its holder uses. The rest allows for clock drift.
     package var held: UInt64 { lease * 94 / 100 }
     /// Between two requests for a grant.
     package var heartbeat: UInt64 { lease / 5 }

@@ -106,7 +106,7 @@ extension NodeHandler {
         return waitingConnections[connection]!
     }
 
-    /// How long a caller waits that did not say it, in milliseconds.
+    /// The timeout of a request that has none, in milliseconds.
     private static var defaultTimeout: UInt64 { 5000 }
 
     @inline(__always)

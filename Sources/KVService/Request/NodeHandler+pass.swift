@@ -1,7 +1,7 @@
 import KVCore
 import KVWire
 
-/// Holds answers, and at the end of each pass of the event loop lets those go that are committed, and sends the streams.
+/// Holds answers. At the end of each pass of the event loop, releases the committed ones and sends the streams.
 extension NodeHandler {
     /// How often held answers are looked through for callers that have stopped waiting, in milliseconds.
     private static var deadlineCheckPeriod: UInt64 { 100 }

@@ -12,7 +12,7 @@ import Synchronization
 package final class NodeHandler: RequestHandler {
     let node: Node
     let index: Int
-    /// Of the node, where a request finds them without a detour.
+    /// Copied from the node, to save each request an indirection.
     let table: ShardTable
     let pool: MemoryPool
     let limits: Limits

@@ -3,8 +3,8 @@ import KVStorage
 import KVSharding
 import KVWire
 
-/// Why a request is not carried out: all are the sender's to mend or to take elsewhere. Small, since it is decided
-/// where batches are decoded; its words are made when it is answered.
+/// Why a request is refused. The sender must correct it or send it elsewhere. The value is small, because it is made on
+/// the hot path. Its message is built only for the answer.
 enum Refusal {
     case malformed
     case unknownMethod

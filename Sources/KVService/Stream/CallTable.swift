@@ -1,7 +1,7 @@
 import Glibc
 import KVCore
 
-/// What became of a write.
+/// The result of a write.
 struct CallResult: BitwiseCopyable, Equatable {
     /// Of its entry.
     var version: Version
@@ -160,7 +160,7 @@ struct CallTable: ~Copyable {
         return bytes
     }
 
-    /// Takes in a part of another table. False = the bytes are none.
+    /// Merges a part of another table. False = the bytes are malformed.
     mutating func merge(_ part: UnsafeRawBufferPointer) -> Bool {
         guard part.count % MemoryLayout<Line>.size == 8 else { return false }
         raiseFloor(to: part.loadUnaligned(as: UInt64.self))

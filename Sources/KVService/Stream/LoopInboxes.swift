@@ -60,7 +60,7 @@ final class LoopInboxes: Sendable {
         }
     }
 
-    /// - Parameter caller: the index of a loop that needs no word.
+    /// - Parameter caller: the index of a loop that needs no notification.
     func tell(_ loops: UInt64, of shard: Int, except caller: Int? = nil) {
         for (index, inbox) in state.withLock({ $0.inboxes }).enumerated()
         where loops & LoopSignals.bit(ofLoop: index) != 0 && index != caller {

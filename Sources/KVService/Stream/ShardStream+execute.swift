@@ -58,7 +58,7 @@ extension ShardStream {
             if write.ifAbsent && !current.isNone || !write.ifVersion.isNone && write.ifVersion != current {
                 header.flags.insert(.conditionFailed)
                 header.current = current
-                // The result depends on the value's end, so the entry ends it for all replicas.
+                // The result depends on the value's expiry, so the entry removes the value at all replicas.
                 record = isExpired ? StreamEntry.Record(key: write.record.key) : nil
                 if record == nil, !keeps(.entryForEveryWrite) {
                     return .done(
@@ -109,7 +109,7 @@ extension ShardStream {
         return hasRoom && hasRoomForCall ? nil : .overloaded
     }
 
-    /// The tail and the view's count have room for another entry. Opening entries always fit.
+    /// Whether the tail and the view's count have room for another entry. Opening entries always fit.
     var hasRoom: Bool { tail.count < settings.shareBytes && (last.count < .max - 1 << 24 || last.view < view) }
 
     /// The version of a key's value; none if it has no value, or one whose deadline has passed.

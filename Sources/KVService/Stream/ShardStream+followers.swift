@@ -14,7 +14,7 @@ struct Follower {
     let node: String
     /// The commit waits for it.
     let counts: Bool
-    /// Its place among the links of the `StreamSender`; nil = the sender has not met it yet.
+    /// The index of its link in the `StreamSender`. Nil = the sender has not seen it yet.
     var link: Int?
     var state = State.unknown
     /// Counts the failures, so that the other Stores that were under way then are not taken for new failures.
@@ -24,7 +24,7 @@ struct Follower {
     var sent = Version.none
     var sentCommit = Version.none
     var flushAsked = Version.none
-    /// As it has said in this view.
+    /// What it has reported in this view.
     var last = Version.none
     var disk = DiskPosition()
 }

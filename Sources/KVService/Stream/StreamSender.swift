@@ -11,7 +11,7 @@ final class StreamSender: @unchecked Sendable {
         var inFlight = 0
     }
 
-    /// The way to one other node.
+    /// The state of sending to one other node.
     private struct Link {
         let node: String
         var entries = Channel()

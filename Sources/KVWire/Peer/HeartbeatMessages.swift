@@ -79,7 +79,7 @@ package struct HeartbeatResponse: ConvertedMessage, Hashable {
     package var wallMilliseconds: UInt64
     /// The node has memory for more.
     package var hasRoom: Bool
-    /// For how long its disk has not had all that its memory has; 0 where there is no disk.
+    /// How long its disk has been behind its memory. 0 if there is no disk.
     package var unflushedMilliseconds: UInt64
     /// The process is about to end, and takes no shards over.
     package var isLeaving = false

@@ -8,7 +8,7 @@ package struct IntroduceRequest: RequestMessage, ConvertedMessage, Hashable {
     package var cluster: String
     package var node: String
     package var process: UInt64
-    /// What the answer proves itself by.
+    /// The challenge that the recipient must answer.
     package var challenge: [UInt8]
     package var proof: [UInt8]
 
