@@ -32,8 +32,8 @@ package struct RandomBalancer: Balancer {
     }
 }
 
-/// The less busy of two random replicas. To take the least busy of all would send all callers to the same one until
-/// they notice; two random ones spread them, and avoid a slow replica nearly as well.
+/// The less busy of two random replicas. If all callers chose the least busy one, they would overload it. Two random
+/// choices spread them, and avoid a slow replica nearly as well.
 package struct LeastCostBalancer: Balancer {
     package init() {}
 

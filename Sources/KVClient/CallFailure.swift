@@ -32,7 +32,7 @@ package struct CallFailure: Error, Hashable, Sendable, CustomStringConvertible {
 
     package var description: String { "\(code.name): \(message)" }
 
-    /// A read that no node answered: the code of the last one that may have the shard stands for all.
+    /// The failure of a read that no node answered. Its code is that of the last node that may have the shard.
     static func unanswered(_ replicas: [Replica], isOutOfBudget: Bool = false) -> CallFailure {
         guard let last = replicas.last(where: { $0.error.reason != .notHosted }) ?? replicas.last else {
             return CallFailure(.deadlineExceeded, "the deadline passed before a node was asked")

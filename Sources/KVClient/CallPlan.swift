@@ -45,7 +45,7 @@ package enum CallStep<Request: Sendable, Output: Sendable>: Sendable {
     case end(Result<Output, CallFailure>)
 }
 
-/// What a plan goes by beside its own state.
+/// The inputs of a plan, other than its own state.
 package struct CallContext {
     /// Milliseconds of a clock that never goes back.
     package var now: UInt64

@@ -1,6 +1,6 @@
 package import KVWire
 
-/// Is told what a client does, for its metrics. Called by any thread, often.
+/// Receives a client's events, for metrics. It is called often, on any thread.
 package protocol ClientObserver: Sendable {
     /// A request is about to leave for a node: the first of a call, or one more.
     func asked(_ node: String, _ method: Method)
@@ -8,14 +8,12 @@ package protocol ClientObserver: Sendable {
     func failed(_ node: String, _ error: RPCError)
     /// A read asked another replica while one had yet to answer.
     func hedged()
-    /// Of such a read: the other replica answered first.
+    /// The second replica of a hedged read answered first.
     func hedgeWon()
-    /// Reads leave the node out from now on, or no longer.
+    /// The node is ejected from reads, or its ejection ends.
     func ejected(_ node: String)
     func returned(_ node: String)
-    /// A call wanted to try again.
-    /// - Parameters:
-    ///   - isAllowed: the budget for retries had one left.
-    ///   - left: what it has now.
+    /// A call wanted to retry.
+    /// - Parameters: - isAllowed: the retry budget allowed it. - left: the remaining budget.
     func wantedToRetry(isAllowed: Bool, left: Double)
 }

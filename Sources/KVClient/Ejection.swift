@@ -12,14 +12,15 @@ package struct Ejection {
     package static let longestMilliseconds: UInt64 = 30_000
     /// How long the others wait for the outcome of a probe.
     package static let probeMilliseconds: UInt64 = 500
-    /// So many errors in a row eject; of no answer at all, one does.
+    /// This many errors in a row eject a node. A single request without an answer also does.
     package static let errorsInARow = 5
 
     package private(set) var isEjected = false
     /// When it may be tried next.
     package private(set) var until: UInt64 = 0
     private var errors = 0
-    /// How often in a row; forgotten once it has been well for as long as the longest ejection.
+    /// The number of ejections in a row. It is reset when the node has been healthy for as long as the longest
+    /// ejection.
     private var count = 0
     private var wellSince: UInt64 = 0
 
@@ -39,7 +40,7 @@ package struct Ejection {
     }
 
     package mutating func eject(now: UInt64) {
-        // Those that were under way when it was ejected say nothing new.
+        // Ignore the failures of requests that were in flight when the node was ejected.
         if isEjected && now < until && !isProbed { return }
         if !isEjected && now >= wellSince + Self.longestMilliseconds { count = 0 }
         isEjected = true

@@ -11,7 +11,7 @@ package struct Explanation {
         package let latencyMicroseconds: Double
         package let inFlight: Int
         package let load: Int
-        /// What balancing goes by.
+        /// The cost that the balancer compares.
         package let cost: Double
         /// For so many milliseconds reads leave the node out; nil = they do not.
         package let ejectedMilliseconds: UInt64?

@@ -1,14 +1,14 @@
 internal import KVCore
 internal import Synchronization
 
-/// What a client has seen of one node: how long it takes, how much is under way, and whether it is left out. Shared by
-/// all callers; what every call touches is atomic, and may be a moment old.
+/// A client's statistics of one node: latency, requests in flight, and ejection. All callers share it. The fields that
+/// every call uses are atomic, and may be slightly out of date.
 package final class NodeState: Sendable {
     /// A node that is new, or back, is given its full share only after this long.
     package static let slowStartMicroseconds: UInt64 = 5_000_000
-    /// How much heavier it seems at first.
+    /// The factor on the node's cost at the beginning of a slow start.
     private static let slowStartFactor = 8.0
-    /// What a node counts for that is asked for the first time and has not answered yet.
+    /// The assumed latency of a node that has not answered its first request yet.
     private static let unknownMicroseconds = 1_000_000_000.0
 
     package let name: String
@@ -20,7 +20,7 @@ package final class NodeState: Sendable {
     private let reportedLoad = Atomic<UInt32>(0)
     /// When the slow start is over, in microseconds; 0 = no answer yet.
     private let warmAt = Atomic<UInt64>(0)
-    /// `ejection.isEjected`, for those who only look.
+    /// A copy of `ejection.isEjected` that needs no lock.
     private let isOut = Atomic(false)
     private let ejection = Mutex(Ejection())
     /// How often responses came in.
@@ -52,7 +52,7 @@ package final class NodeState: Sendable {
     package func cost(now: UInt64) -> Double {
         let average = average
         let weight = average.weight(now: now)
-        // What the server told is forgotten as its latency is: one that refused everything a while ago is tried again.
+        // The reported load decays like the latency, so that a node that was overloaded is tried again.
         let waiting = 1 + Double(inFlight) + Double(load) * weight
         let latency = average.peak * weight
         if latency == 0 { return inFlight == 0 ? 0 : Self.unknownMicroseconds * waiting }
@@ -75,8 +75,8 @@ package final class NodeState: Sendable {
         observe(now - min(now, began), now: now)
     }
 
-    /// It failed, or was left.
-    /// - Parameter waited: for how long at least the node has not answered, in microseconds; nil = that says nothing.
+    /// The request failed or was abandoned.
+    /// - Parameter waited: a lower bound of the node's latency, in microseconds. Nil = unknown.
     package func ended(waited: UInt64?, now: UInt64) {
         counts.add(1 << 32 - 1, ordering: .relaxed)
         if let waited { observe(waited, now: now) }
@@ -113,8 +113,7 @@ package final class NodeState: Sendable {
         }
     }
 
-    /// One that is left out is not asked as others are: how fast it answers its probe says little, and what it was like
-    /// before counts.
+    /// The latency of an ejected node's probe is not typical, so the earlier latency stays.
     private func observe(_ latency: UInt64, now: UInt64) {
         if isEjected { return }
         var average = average
@@ -127,8 +126,8 @@ package final class NodeState: Sendable {
 
     // MARK: Ejection
 
-    /// Changes the ejection; an end of it begins a slow start, and the node is taken for as slow as it was when it was
-    /// left out. What would be forgotten meanwhile would make it seem idle, and fast: all callers would ask it at once.
+    /// Changes the ejection. When it ends, a slow start begins with the latency from before the ejection. With a
+    /// decayed latency the node would look fast, and all callers would choose it at once.
     /// - Returns: whether the node is ejected before and after.
     func ejection<Result>(now: UInt64, _ body: (inout Ejection) -> Result) -> (before: Bool, after: Bool, Result) {
         let (before, after, result) = ejection.withLock { ejection in

@@ -1,7 +1,7 @@
 internal import KVWire
 internal import Synchronization
 
-/// The nodes that a client has to do with. Those that are well cost a read one atomic load.
+/// The nodes that a client uses. A healthy node costs a read one atomic load.
 package final class NodeTable: Sendable {
     /// How many requests a node must have finished before its success rate says something.
     private static let fewestRequests: UInt64 = 20
@@ -97,8 +97,8 @@ package final class NodeTable: Sendable {
         }
     }
 
-    /// `nodes` without those to leave out now, and those; a node that is due for a probe counts as well, once. At most
-    /// half of them are left out: of more, those that may be tried soonest are not. Nil = all are well, the usual case.
+    /// Splits `nodes` into usable and ejected ones. A node that is due for a probe counts as usable, once. At most half
+    /// are ejected: those whose ejections end soonest stay usable. Nil = all are healthy, the usual case.
     package func split(_ nodes: [NodeState], now: UInt64) -> (well: [NodeState], ejected: [NodeState])? {
         guard ejectedCount.load(ordering: .relaxed) > 0 else { return nil }
         var (well, ejected) = ([NodeState](), [NodeState]())

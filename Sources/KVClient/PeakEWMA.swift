@@ -1,6 +1,5 @@
-/// An average of latencies that rises at once and falls slowly: a node that was slow a moment ago is taken for slow.
-/// Without new latencies it falls too, so that a node which is not asked is tried again some day. Times are in
-/// microseconds.
+/// An average of latencies that rises at once and falls slowly. It also decays without new samples, so that an unused
+/// node is tried again. Times are in microseconds.
 package struct PeakEWMA {
     /// After this long without a latency, three eighths are left: a stall of a moment is forgotten within a second or
     /// two.

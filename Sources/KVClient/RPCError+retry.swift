@@ -1,8 +1,8 @@
 internal import KVWire
 
-/// What a client makes of an error.
+/// How a client classifies an error.
 extension RPCError {
-    /// The request itself is at fault, or its caller left or may not do this: no other node would answer otherwise.
+    /// No other node would answer differently: the request is invalid, cancelled, or not permitted.
     var endsCall: Bool {
         switch code {
         case .invalidArgument, .cancelled, .permissionDenied, .unauthenticated: true
@@ -18,7 +18,7 @@ extension RPCError {
         }
     }
 
-    /// The node said that it will pass.
+    /// The node reported a temporary failure.
     package var isTransient: Bool {
         isRedirect || reason == .draining || reason == .overloaded || retryAfterMilliseconds > 0
     }

@@ -29,7 +29,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     private var asked: [String] = []
     /// When another node is asked, though one has yet to answer.
     private var moreAt: UInt64 = 0
-    /// Another request would be more than the callers asked for.
+    /// The next request is a retry, and counts against the retry budget.
     private var isRetry = false
     private var failures: [CallFailure.Replica] = []
     private var outcome: Result<Request.Response, CallFailure>?

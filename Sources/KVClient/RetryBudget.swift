@@ -1,15 +1,14 @@
-/// How many requests a client may send beyond those that its callers asked for: a tenth of these, and ten a second at
-/// least.
+/// Limits a client's retries and hedged reads to a tenth of its callers' requests, but allows at least ten a second.
 ///
-/// Retries and hedges share one bucket, so that what helps one call does not multiply the load of a cluster that is in
-/// trouble. What was saved up before is lent: once it is used up, as much is earned back before there is more. So a
-/// long outage gets a tenth of its own requests, and no more. Times are in microseconds of one clock.
+/// Retries and hedges share one bucket, so they cannot multiply the load of a failing cluster. Savings are a loan: once
+/// they are used up, they must be earned back first. So a long outage gets only a tenth of its own requests. Times are
+/// in microseconds of one clock.
 package struct RetryBudget {
     package static let share = 0.1
     package static let floorPerSecond = 10.0
     /// What may be saved up for a moment at which many calls fail at once.
     package static let maxSaved = 100.0
-    /// The minimum is for those that ask for little in all of a second, not in the moment between two requests.
+    /// The minimum applies to clients that send few requests in this whole window.
     private static let windowMicroseconds: UInt64 = 1_000_000
 
     /// Below 0 = what is to be earned back.

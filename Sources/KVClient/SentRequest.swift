@@ -45,12 +45,12 @@ extension ClusterClient {
     /// It failed, or was left. What the error tells of the shard's view is learned.
     func failed(_ request: SentRequest, _ error: RPCError) {
         let (node, now) = (request.node, time.monotonicMicroseconds)
-        // A refusal is quick whatever the node is like.
+        // A refusal is always quick, so it is no sample of the latency.
         let waited = error.code == .deadlineExceeded || error.code == .cancelled ? now - min(now, request.at) : nil
         node.ended(waited: waited, now: now)
         if let observer { observer.failed(node.name, error) }
         if error.isFaultOfNode {
-            // One that answers others is not silent, however long it takes for this request.
+            // A node that answers other requests is not silent, however long this one takes.
             let isSilence = error.isSilence && (error.code == .unavailable || !request.hasSeenSign)
             nodes.failed(nodes.state(of: node.name), isSilence: isSilence, now: now)
         }

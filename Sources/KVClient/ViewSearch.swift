@@ -89,8 +89,8 @@ extension ClusterClient {
         }
     }
 
-    /// The nodes to ask for a shard's view: the other members, and then all other nodes, but for the primary, for which
-    /// the calls wait, and those that did not answer lately.
+    /// The nodes to ask for a shard's view: the other members, and then all other nodes. It skips the primary, for
+    /// which the calls wait, and nodes that did not answer lately.
     private func informants(of shard: Int) -> [String] {
         guard let route = routing.withLock({ $0.route(of: shard) }) else { return [] }
         let nodes = Array(route.members.dropFirst()) + route.others

@@ -1,7 +1,7 @@
 package import KVCore
 internal import KVWire
 
-/// What became of a write.
+/// The outcome of a write.
 package enum WriteOutcome: Sendable, Hashable {
     /// It took effect. The version is `.none` unless the request asked for it.
     case written(Version)

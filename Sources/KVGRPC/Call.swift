@@ -36,9 +36,9 @@ final class Call {
     var isWaitingForOutput = false
     /// It is told each change of the server's health.
     var isWatching = false
-    /// Bytes came or went since the last look for stalled calls.
+    /// Bytes were transferred since the last check for stalled calls.
     var hasMoved = true
-    /// It owed bytes, or was owed some, at that look.
+    /// The call had bytes to receive or to send at that check.
     var wasMidway = false
     /// What its headers showed, if that allowed the call, and when that was judged.
     var token: [UInt8]?
@@ -71,7 +71,7 @@ final class Call {
 
     var isNextMessageCompressed: Bool { input.bytes.first.map { $0 != 0 } ?? false }
 
-    /// Takes in what arrived. Memory is given to bytes, not to announced lengths.
+    /// Appends received bytes. It allocates memory for the bytes that arrive, not for an announced length.
     func receive(_ bytes: UnsafeRawBufferPointer) {
         hasMoved = true
         let needed = input.count + bytes.count

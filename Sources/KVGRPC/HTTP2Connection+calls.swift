@@ -39,7 +39,7 @@ extension HTTP2Connection {
                 continue
             }
             var error = RPCError(header: header, payload: payload)
-            // The caller knows no nodes. To it, a shard that is nowhere now is one that is not ready.
+            // A gRPC caller knows no nodes, so report a shard without a reachable host as not ready.
             if error.reason == .notHosted || error.reason == .wrongView {
                 (error.code, error.reason) = (.unavailable, .notReady)
             }

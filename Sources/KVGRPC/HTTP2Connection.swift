@@ -29,7 +29,7 @@ final class HTTP2Connection: PortSession {
         }
     }
 
-    /// What a client may send before it waits for our word: for one call, and for all.
+    /// The flow-control windows: of one call, and of the connection.
     static let windowBytes: Int32 = 1 << 20
 
     /// Among all connections of the server.
@@ -118,8 +118,8 @@ final class HTTP2Connection: PortSession {
 
     func abort() { nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM.rawValue) }
 
-    /// A call that owes or is owed bytes ends if none has moved since the last look. On a slow connection it ends if it
-    /// was in that state at the last look too.
+    /// Ends a call with pending bytes if none were transferred since the last check. On a slow connection, also ends a
+    /// call that had pending bytes at the last check too.
     func endStalledCalls(now: UInt64) -> UInt64 {
         let isSlow = exchange(&movedBytes, with: 0) < limits.leastMovedBytes
         for call in calls.values {
@@ -129,7 +129,7 @@ final class HTTP2Connection: PortSession {
             }
             (call.hasMoved, call.wasMidway) = (false, isMidway)
         }
-        // All connections look at the same times, and most of a period lies before the next look of each.
+        // Align the checks of all connections, with most of a period before the next one.
         return ((now + limits.stallMilliseconds * 3 / 4) / limits.stallMilliseconds + 1) * limits.stallMilliseconds
     }
 

@@ -1,6 +1,6 @@
-/// The files of a data directory: makes new ones, says by the manifest which count, and deletes the others.
+/// The files of a data directory. It creates files, lists the valid ones in the manifest, and deletes the others.
 ///
-/// `log-N` and `checkpoint-N` hold records, `spare-N` is room set aside, `manifest` names the files that count.
+/// `log-N` and `checkpoint-N` hold records. `spare-N` is reserved space.
 struct Catalog: Sendable {
     let disk: any Disk
     let segmentBytes: Int
@@ -12,7 +12,7 @@ struct Catalog: Sendable {
     }
     /// Files that do not count any more. They go in this order.
     private(set) var dropped: [String]
-    /// Former files of the log come first, and the log takes from there: a flush is faster where no block is new.
+    /// Reused log files come first, and the log takes those, because a flush is faster if it allocates no block.
     private(set) var spares: [String]
     /// Room for the checkpoint under way, which the log must not take: only a checkpoint makes the log shorter.
     private var checkpointSpares: [String] = []
@@ -131,7 +131,7 @@ struct Catalog: Sendable {
         }
     }
 
-    /// The checkpoint is over. These files go, and the room that it has not used.
+    /// Ends the checkpoint. Removes these files, and releases its unused space.
     mutating func endCheckpoint(dropping names: [String]) { dropped += names + exchange(&checkpointSpares, with: []) }
 
     /// The disk is full, and a checkpoint of this size fits into the reserve and frees more than it takes.

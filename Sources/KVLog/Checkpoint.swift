@@ -33,7 +33,7 @@ package final class Checkpoint: Sendable {
         return appender
     }
 
-    /// False = much waits for the disk: sweeps pause until it is true again.
+    /// False = too much data waits for the disk. Sweeps pause until it is true again.
     package var hasRoom: Bool { signals.bufferedBytes.load(ordering: .relaxed) < Self.maxWaitingBytes }
 
     /// Writes and flushes what was appended. It may run beside `RecordLog.flush`, on another thread.

@@ -4,7 +4,7 @@ import CLinux
 ///
 /// One thread at a time uses a frame: the one that appends, then the one that writes.
 final class Frame: @unchecked Sendable {
-    /// Whose records these are; nil = the writer's own notes. It outlives the frame.
+    /// The appender of these records. Nil = the writer's own notes. The appender outlives the frame.
     unowned let owner: LogAppender?
     private let bytes: UnsafeMutableRawBufferPointer
     private struct Content {

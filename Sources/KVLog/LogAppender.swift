@@ -55,7 +55,7 @@ package final class LogAppender: Sendable {
     /// What became of the record with this number. A durable one may count as lost, if a later one got lost before
     /// the question.
     package func durability(of ordinal: UInt64) -> Durability {
-        // In this order: what is durable behind a loss was published after the loss.
+        // Read in this order: a durable position after a loss is published after that loss.
         let durable = durable.load(ordering: .acquiring)
         if ordinal <= lost.load(ordering: .acquiring) { return .lost }
         return ordinal <= durable ? .durable : .pending
@@ -119,7 +119,7 @@ package final class LogAppender: Sendable {
     }
 }
 
-/// What the threads that append and the one that writes tell each other without a lock.
+/// The state that the appending threads and the writing thread share without a lock.
 final class LogSignals: Sendable {
     /// False while the disk is full: what is left of it is for tombstones.
     let takesLiveRecords = Atomic(true)

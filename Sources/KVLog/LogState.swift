@@ -1,4 +1,4 @@
-/// What the disk does for the records now. The reasons are for people.
+/// The current state of the disk. The reasons are messages for operators.
 package enum LogState: Sendable, Hashable {
     /// What is appended is on the disk with the next flush.
     case healthy

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// Brings to the disk what the appenders hold. One thread at a time uses it.
+/// Writes the appenders' records to the disk. One thread at a time uses it.
 struct LogWriter: Sendable {
     var catalog: Catalog
     private let notes: LogNotes
@@ -48,7 +48,7 @@ struct LogWriter: Sendable {
             closeSegment()
             failure = error
             let isTooMuch = signals.bufferedBytes.load(ordering: .relaxed) > signals.maxBufferedBytes
-            // Where something is missing already, the rest need not wait in memory either.
+            // If records are missing already, the others need not be kept in memory either.
             if isTooMuch || signals.losses.load(ordering: .acquiring) != recordedLosses { _ = drop { _ in true } }
             tellRoom()
             throw error

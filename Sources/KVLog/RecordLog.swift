@@ -9,7 +9,7 @@ package final class RecordLog: Sendable {
     package struct Configuration: Sendable {
         /// The size of the files.
         package var segmentBytes = 64 << 20
-        /// So many bytes of records share a checksum: few enough that damage on the disk takes few with it.
+        /// How many bytes of records share a checksum. It is small, so that damage on the disk loses few records.
         package var frameBytes = 64 << 10
         /// What may wait for the disk in memory. What exceeds it is dropped, and the log is incomplete.
         package var maxBufferedBytes = 256 << 20
@@ -101,7 +101,7 @@ package final class RecordLog: Sendable {
         }
     }
 
-    /// One step of what has time: deletes an old file, or sets room aside.
+    /// One step of background work: deletes an old file, or reserves space.
     /// - Returns: Whether there is more to do now.
     package func tidy() -> Bool {
         // The system frees a file when it is closed, which takes long. Flushes do not wait for that.

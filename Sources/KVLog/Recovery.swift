@@ -123,7 +123,7 @@ package final class Recovery: Sendable {
         {
             throw DiskError("read \(file.name)", "check its owner and mode, or move it away to go on without it")
         }
-        // A killed process leaves writes that were read just now, and that a power cut could still take.
+        // A killed process may have left unflushed writes. They were just read, and a power cut could still lose them.
         for case (let file, let outcome?) in zip(manifest.files, state.withLock { $0.outcomes }) where file.end == nil {
             try disk.open(file.name, room: 0).writeAgain(outcome.flushed..<outcome.end)
         }
@@ -141,7 +141,7 @@ package final class Recovery: Sendable {
             }
         }
         var catalog = Catalog(disk: disk, configuration, manifest: manifest, names: names)
-        // Before the first segment: without a manifest nobody could tell what it is.
+        // Write the manifest before the first segment, which could not be identified without it.
         try catalog.commit()
         let notes = LogNotes(state.withLock { $0.notes })
         let signals = LogSignals(

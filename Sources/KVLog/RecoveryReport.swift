@@ -1,4 +1,4 @@
-/// Something of a data directory that was on the disk and is not there any more.
+/// Data that is missing from a data directory.
 package enum LogFault: Sendable, Hashable, CustomStringConvertible {
     /// The disk failed or was full while the node ran: some records were never written.
     case incomplete
@@ -39,8 +39,7 @@ package struct RecoveryReport: Sendable {
     package var files: [File] = []
     /// What is missing of all that was ever flushed; empty = nothing.
     package var faults: [LogFault] = []
-    /// It was closed cleanly, so that nothing is missing that had not been flushed either. Otherwise up to a second
-    /// may be.
+    /// The log was closed cleanly, so no record is missing. Otherwise the last second of writes may be missing.
     package var wasClosed: Bool
 
     /// The node's memory is as it was when it ended. False for a new directory.

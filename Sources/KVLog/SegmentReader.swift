@@ -48,7 +48,7 @@ struct SegmentReader: ~Copyable {
             if ignoresFlushedMarks { break }
             let known = flushedEnd ?? greatestFlushedMark(from: outcome.end)
             flushedEnd = known
-            // Nothing behind it says that it was ever on the disk: a power cut tore it.
+            // No later frame says that this one was flushed, so it is a torn write from a power cut.
             if outcome.end >= known { break }
             let next = nextFrame(from: outcome.end + 8, before: known) ?? known
             outcome.damaged.append(outcome.end..<next)

@@ -7,7 +7,7 @@ package struct RegistryError: Error, Sendable, Hashable, CustomStringConvertible
         case wentBack
         /// Another living process has the same node name.
         case nodeIsRunning
-        /// It cannot work like this: a wrong address, a missing right, damaged files.
+        /// A permanent failure: a wrong address, a missing permission, or damaged files.
         case unusable
     }
 

@@ -37,7 +37,7 @@ package struct RegistryTable: Sendable {
         return (outcomes, write)
     }
 
-    /// Takes in what was written elsewhere, by ascending revision. What this table has already counts for nothing.
+    /// Applies writes from elsewhere, by ascending revision. It ignores those that the table has already.
     package mutating func apply(_ snapshot: RegistrySnapshot) {
         let known = revision
         for entry in snapshot.entries where entry.revision > known { store(entry) }

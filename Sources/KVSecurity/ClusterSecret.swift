@@ -1,8 +1,8 @@
 internal import COpenSSL
 
-/// What all servers of a cluster know and nobody else: each proves to the other that it does, without showing it.
+/// The secret that all servers of a cluster share. Each proves that it knows the secret, without sending it.
 package struct ClusterSecret: Sendable {
-    /// Who proves: the two sides of a connection say different things, so that none can send back what it was told.
+    /// The side that makes a proof. The two sides' proofs differ, which prevents a reflection attack.
     package enum Side: String, Sendable {
         case client, server
     }

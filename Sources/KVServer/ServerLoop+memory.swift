@@ -67,7 +67,9 @@ extension ServerLoop {
         let held = connection.pointee.chargedBytes
         if connection.pointee.output.isEmpty {
             let limit = configuration.memoryBudgetBytes
-            let message = "the connection holds \(held) bytes; those of all clients may hold \(limit)"
+            let message =
+                "connection memory exhausted: this one holds \(held) bytes (limit \(limit) for all); "
+                + "raise --max-connection-memory"
             end(connection, RPCError(.resourceExhausted, message, reason: .overloaded))
         } else {
             close(connection)

@@ -1,7 +1,7 @@
 internal import KVCore
 
 extension ShardMap {
-    /// What forbids that `next` follows `current` in a running cluster; empty = it may.
+    /// The reasons why `next` must not follow `current` in a running cluster. Empty = it may.
     package static func checkSuccession(of current: ShardMap, by next: ShardMap) -> [Fault] {
         var faults: [Fault] = []
         if next.numShards != current.numShards {

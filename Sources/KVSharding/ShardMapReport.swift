@@ -15,7 +15,7 @@ package struct ShardMapReport: Sendable {
         replicas = map.shards.map { map.members(of: $0).count }
     }
 
-    /// One line: `5 nodes, 10 shards, 3 replicas each`, and what is worth a second look.
+    /// One line: `5 nodes, 10 shards, 3 replicas each`, and any warnings.
     package var summary: String {
         var parts = [Self.count(names.count, "node"), Self.count(map.numShards, "shard")]
         let (least, most) = (replicas.min() ?? 0, replicas.max() ?? 0)

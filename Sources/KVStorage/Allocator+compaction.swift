@@ -5,7 +5,7 @@ extension Allocator {
     /// Whether `relocate` has something to do.
     var isCompacting: Bool { state.pointee.isCompacting.load(ordering: .relaxed) }
 
-    /// Looks at how well each class uses its slabs, and decides which should give some back.
+    /// Checks how well each size class uses its slabs, and decides which classes should release some.
     func planCompaction() {
         var hasWork = false
         for index in 0..<SizeClass.count {

@@ -6,8 +6,8 @@ import Synchronization
 enum Headroom {
     /// Stays below the limit.
     case none
-    /// A sixteenth above the limit: for tombstones of keys that are not there, which must be kept even on a full node,
-    /// and for smaller values in the place of larger ones, whose memory is free only once whole slabs are.
+    /// The limit plus a sixteenth. A full node must still store tombstones of absent keys, and smaller values that
+    /// replace larger ones. The old value's memory is released only with its whole slab.
     case limited
     /// Any amount: for allocations that free more than they take.
     case unlimited
@@ -48,8 +48,8 @@ struct Allocator {
 
     var allocatedBytes: Int { state.pointee.allocatedBytes.load(ordering: .relaxed) }
 
-    /// Whether a block for one request serves the other one too. It is freed by what it holds then, so it has to be of
-    /// the same class: blocks of two classes can be equally long.
+    /// Whether a block of one size also serves the other size. Both must be in the same class, because a block is freed
+    /// by its current size, and blocks of two classes can be equally long.
     func usesSameBlock(_ bytes: Int, _ other: Int) -> Bool {
         if max(bytes, other) <= SizeClass.largestBytes {
             return SizeClass(bytes: bytes).index == SizeClass(bytes: other).index

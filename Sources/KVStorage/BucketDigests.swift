@@ -11,7 +11,7 @@ import Synchronization
 struct BucketDigests {
     private let bits: UInt64
 
-    /// Zeroed words, which cost no memory of the system before they are touched where they are many.
+    /// Zeroed words. A large array costs no physical memory until it is touched.
     init(_ layout: BucketLayout) {
         guard let address = calloc(layout.bucketCount, MemoryLayout<UInt64>.stride) else {
             preconditionFailure("no memory for the digests of a shard")

@@ -1,7 +1,6 @@
-/// The earliest of some slots' times, all of one kind, as seen from a moment.
+/// Finds the earliest of some slots' times of one kind, relative to a given time.
 ///
-/// Units are 16 bits wide and nothing in `add` branches: a loop over slots looks at several of them with one
-/// instruction, and what the next slot holds no processor can guess.
+/// Units are 16 bits wide and `add` has no branches. So a loop over slots is vectorized, and has no mispredictions.
 struct EarliestTime {
     /// The first of the units that are past, and not those of a time to come.
     private let firstUnit: UInt64

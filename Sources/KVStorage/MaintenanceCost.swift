@@ -1,5 +1,4 @@
-/// What the steps of maintenance cost, in nanoseconds or nearly so: the unit of its budgets. Estimates, because no code
-/// here reads a clock.
+/// The estimated costs of maintenance steps, in nanoseconds. Budgets use this unit, because no code here reads a clock.
 enum MaintenanceCost {
     /// Finding a segment and looking at its header.
     static let segment = 150

@@ -72,8 +72,8 @@ struct Segment {
         header.pointee.note(entryHeader)
     }
 
-    /// Empties a slot and moves later ones back, so that no search ends too early. Where each belongs its key tells:
-    /// they are all asked for before the first one is needed.
+    /// Empties a slot and moves later entries back, so that no search ends too early. Their keys give their home slots,
+    /// so it prefetches them all first.
     func remove(at index: Int, keyHash: KeyHash) {
         var hole = index
         var candidate = next(index)

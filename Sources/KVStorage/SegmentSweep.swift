@@ -21,10 +21,10 @@ struct SegmentSweep {
 
     /// So many slots are looked at before the records of those that are due.
     private static let blockSlots = 32
-    /// What is due to tombstones may wait so many times longer: they hold little, and so mostly deadlines decide when a
-    /// segment is looked through.
+    /// Tombstones may wait this many times longer, because they take little memory. So deadlines mostly decide when a
+    /// segment is swept.
     private static let tombstoneDelayFactor: UInt64 = 4
-    /// One in so many segments that wait is swept all the same, to notice where much is due.
+    /// One in this many waiting segments is swept anyway, to detect a backlog.
     private static let sampleInterval = 64
 
     var isOver: Bool { result.cost >= budget }
@@ -144,7 +144,7 @@ struct SegmentSweep {
         return found
     }
 
-    /// Does what is due to a record. True = it is gone, and another one may be in its slot.
+    /// Processes a record that is due. True = it was removed, and another record may be in its slot.
     private mutating func remove(_ index: Int, _ segment: Segment, _ stripe: Stripe) -> Bool {
         let slot = segment.slots + index
         result.cost += MaintenanceCost.record

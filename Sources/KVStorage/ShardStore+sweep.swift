@@ -36,7 +36,7 @@ extension ShardStore {
     ///
     /// - Parameters:
     ///   - removable: tombstones of a greater version stay.
-    ///   - patienceMilliseconds: how long what is due in a segment of 512 records or more may wait for more to join it;
+    ///   - patienceMilliseconds: how long due records in a segment of 512 records or more may wait to be batched;
     ///     in a smaller one so much less; tombstones that are due wait four times as long. Looking through a segment
     ///     costs the same for one record that is due as for some.
     ///   - expired: gets the key of each value past its deadline, once or more in each pass, until a write replaces the

@@ -2,9 +2,9 @@ import CLinux
 import Glibc
 public import Synchronization
 
-/// A lock of four bytes for critical sections far shorter than a system call. It lives in raw memory beside what it
-/// guards, so that taking it loads the data's cache line too. Spins briefly, then yields the processor: the holder may
-/// have been preempted.
+/// A spin lock of four bytes, for critical sections far shorter than a system call. It lies beside the data that it
+/// guards, so taking it also loads the data's cache line. It spins briefly and then yields, because the holder may have
+/// been preempted.
 @usableFromInline
 struct SpinLock: ~Copyable {
     @usableFromInline let state: Atomic<UInt32>

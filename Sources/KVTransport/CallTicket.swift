@@ -1,7 +1,7 @@
 internal import KVWire
 internal import Synchronization
 
-/// Brings together a call's number and its task's cancellation, whichever comes first.
+/// Resolves the race between a call's registration and its task's cancellation.
 struct CallTicket: ~Copyable {
     private static let cancelled = UInt64.max
     private static let none = UInt64.max - 1

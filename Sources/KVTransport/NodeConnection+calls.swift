@@ -43,8 +43,8 @@ extension NodeConnection {
     /// Sends a request and waits for its answer until `deadline`, but not much longer than `patience`, in milliseconds.
     @inline(__always)
     func attempt(_ request: some RequestMessage, now: Int64, deadline: Int64, patience: Int64) async -> Outcome {
-        // In step with others, so that many that leave cost few looks at the table; and later than `now`, which is
-        // rounded down.
+        // Round up, so that many waits end together and need few scans of the table. The result is later than `now`,
+        // which is rounded down.
         let grain = max(1, patience / 8)
         let leavesAt = ((now + patience) / grain + 1) * grain
         return await suspend { send(request, now: now, deadline: deadline, leavesAt: leavesAt, .task($0)) }

@@ -8,7 +8,7 @@ extension NodeConnection {
     /// Begins to connect. Call once.
     func start() {
         let timeout = TimeAmount.milliseconds(options.connectTimeoutMilliseconds)
-        // Not weakly: once an object was referred to weakly, counting references to it goes the slow way.
+        // A strong reference: a weak one would make all later reference counting of this object slower.
         eventLoop.scheduleTask(in: timeout) { self.helloIsOverdue() }
         ClientBootstrap(group: eventLoop)
             .connectTimeout(timeout)
@@ -69,7 +69,7 @@ extension NodeConnection {
         )
     }
 
-    /// No process listens there: certain, other than what a node that is cut off looks like.
+    /// Whether the connection was refused. That proves that no process listens, which a timeout does not.
     private static func isRefusal(_ error: any Error) -> Bool {
         if let error = error as? NIOConnectionError {
             return !error.connectionErrors.isEmpty && error.connectionErrors.allSatisfy { isRefusal($0.error) }

@@ -9,7 +9,7 @@ extension NodeConnection {
     /// Deadlines are met to within this many milliseconds, so that many calls that end one after the other cost few
     /// looks at the table.
     private static let timerGrainMilliseconds: Int64 = 5
-    /// A caller that leaves after so long a silence wants to know whether the server lives.
+    /// If a caller gives up after a silence of this length, a PING checks that the server is alive.
     private static let pingMilliseconds: Int64 = 1000
 
     /// Writes all that was appended, and sets the timer.
@@ -216,7 +216,7 @@ extension NodeConnection {
         }
     }
 
-    /// The caller left: it is told so, and the server that nobody waits any more. What was appended is on its way.
+    /// Ends a call with CANCELLED, and tells the server. A request that was already appended is still sent.
     func cancel(_ number: UInt32) {
         let (call, mustFlush) = state.withLock { state -> (Call?, Bool) in
             guard let call = state.calls.remove(number) else { return (nil, false) }
@@ -242,7 +242,7 @@ extension NodeConnection {
         former?.cancel()
     }
 
-    /// Ends the calls whose time is up, and lets those go on that wait no longer.
+    /// Ends the calls that have timed out, and resumes the tasks that go on without their answers.
     private func expire() {
         let now = Self.now
         let (expired, left, timerAt, isSilent, mustFlush, isDone) = state.withLock { state in

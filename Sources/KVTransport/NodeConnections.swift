@@ -154,7 +154,7 @@ package final class NodeConnections: RequestSender {
         for connection in gone { connection.retire() }
     }
 
-    /// Why the recent attempts to connect failed, for the nodes at whose address a stranger answers or TLS fails.
+    /// The errors of recent attempts to connect, by node, where the wrong peer answered or TLS failed.
     package var strangers: [String: String] {
         let recently = NodeConnection.now - 3 * ConnectBackoff.lastMilliseconds
         return state.withLock { $0.nodes }.compactMapValues {

@@ -1,7 +1,5 @@
-/// Things found again by a 32-bit number: an index into an array and a generation, which keeps the number of a slot's
-/// former owner from finding the present one.
-///
-/// Shape of a number: generation in the upper 16 bits, index in the lower 16.
+/// A table whose elements are found by a 32-bit number. The lower 16 bits are an index. The upper 16 bits are a
+/// generation, so that an old number does not find a slot's new element.
 struct SlotTable<Element: ~Copyable>: ~Copyable {
     static var maxCount: Int { 1 << 16 }
 

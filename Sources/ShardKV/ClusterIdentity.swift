@@ -1,8 +1,8 @@
 internal import KVWire
 internal import Synchronization
 
-/// Keeps a client from talking to strangers (R1): each server must be the node that was dialled, and of the cluster
-/// that the client heard of first.
+/// Checks the identity of servers (R1). Each must be the node that was dialled, and belong to the cluster that the
+/// client met first.
 final class ClusterIdentity: Sendable {
     private let cluster = Mutex("")
     /// Names that stand for addresses, behind which any node may be.

@@ -1,8 +1,8 @@
 /// A value with what is known about it.
 public struct Entry: Hashable, Sendable {
-    /// Tells the writes of a key from each other, and orders them: each one that took effect has a greater version than
-    /// those before, also after the key was deleted or has expired. So the version of a lock's entry is a fencing
-    /// token. No entry has the version 0.
+    /// Identifies and orders the writes of a key. Each write has a greater version than the earlier ones, even after
+    /// the key was deleted or has expired. So the version of a lock's entry is a fencing token. No entry has the
+    /// version 0.
     public typealias Version = UInt64
 
     /// The bytes that were set; may be empty.

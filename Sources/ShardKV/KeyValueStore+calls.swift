@@ -54,7 +54,8 @@ extension KeyValueStore {
         try await set(key.bytes, value.bytes, ttl: ttl, timeout: timeout)
     }
 
-    /// Stores a value by `set(_:_:options:)`, and throws what that throws.
+    /// Stores a value by calling `set(_:_:options:)`.
+    /// - Throws: as `set(_:_:options:)`.
     public func set(_ key: [UInt8], _ value: [UInt8], ttl: Duration?, timeout: Duration?) async throws(ShardKVError) {
         _ = try await set(key, value, options: WriteOptions(ttl: ttl, timeout: timeout))
     }

@@ -83,7 +83,7 @@ extension KeyValueStore {
                 }
                 number = present
                 options.ttl = entry.ttl
-                // The way from the read to the write takes about as long as the read did.
+                // The time between the read and the write is about as long as the read took.
                 options.ttlPassed = .now - began
                 options.condition = .version(entry.version)
             }

@@ -32,8 +32,7 @@ public protocol KeyValueStore: Sendable {
 
 /// How a key is read.
 public struct ReadOptions: Hashable, Sendable {
-    /// The first replica's own record will do, though it may be out of date: for the minutes in which nothing else
-    /// answers.
+    /// Accepts the first replica's own record, which may be out of date. Use it when no replica can give a current one.
     public var staleAllowed: Bool
     /// Ask a second replica while the first takes unusually long; nil = as the store is configured.
     public var isHedged: Bool?

@@ -10,18 +10,21 @@ public struct ReplicaClient: KeyValueStore {
     /// The node's name in the shard map.
     public let node: String
 
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]? {
         try await getEntry(key, options: options)?.value
     }
 
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry? {
         let request = GetRequest(key: key, withMetadata: true, staleAllowed: options.staleAllowed)
         return Entry(try await client.send(request, to: node, timeout: options.timeout))
     }
 
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func set(
         _ key: [UInt8],
         _ value: [UInt8],
@@ -33,7 +36,8 @@ public struct ReplicaClient: KeyValueStore {
         return response.isConditionFailed ? nil : response.version.rawValue
     }
 
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     @discardableResult
     public func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
         let request = try DeleteRequest(key, options, client.configuration)

@@ -38,7 +38,7 @@ extension ShardKVClient {
         }
     }
 
-    /// A secret that gives its holder permissions. It does not appear where it is printed.
+    /// A secret that gives permissions to its holder. Its description hides it.
     public struct Token: Sendable, Hashable, CustomStringConvertible, CustomReflectable {
         package let secret: AccessToken
 

@@ -4,18 +4,21 @@ package import KVWire
 
 /// The store's calls in the cluster client's terms.
 extension ShardKVClient: KeyValueStore {
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]? {
         let response = try await read(GetRequest(key: key, staleAllowed: options.staleAllowed), options)
         return response.wasFound ? response.value : nil
     }
 
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry? {
         Entry(try await read(GetRequest(key: key, withMetadata: true, staleAllowed: options.staleAllowed), options))
     }
 
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func set(
         _ key: [UInt8],
         _ value: [UInt8],
@@ -27,7 +30,8 @@ extension ShardKVClient: KeyValueStore {
         return version.rawValue
     }
 
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     @discardableResult
     public func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
         if case .written = try await write(DeleteRequest(key, options, configuration), options.timeout) { return true }

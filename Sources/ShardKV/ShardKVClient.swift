@@ -92,8 +92,9 @@ public final class ShardKVClient: Service, Sendable {
         timeoutMilliseconds = configuration.timeout.milliseconds
     }
 
-    /// Follows the shard map's file, and those of the certificates, until graceful shutdown or cancellation, then
-    /// closes the connections. It throws no error; `Service` requires the signature.
+    /// Follows the files of the shard map and the certificates until graceful shutdown or cancellation. Then closes the
+    /// connections.
+    /// - Throws: nothing. `Service` requires the signature.
     public func run() async throws {
         try? await cancelWhenGracefulShutdown {
             while true {

@@ -69,7 +69,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         public let message: String
         /// The node's address leads to another node or cluster, or TLS failed.
         package var isStranger = false
-        /// The node said that its trouble will pass, or that the shard is elsewhere.
+        /// The node reported a temporary failure, or that the shard is elsewhere.
         package var isTransient = false
 
         /// For tests, and for stores of your own.

@@ -3,7 +3,7 @@ internal import KVTransport
 internal import KVWire
 internal import Synchronization
 
-/// Lets callers that ask for the same at the same time share one read. Each keeps its own deadline, and may leave.
+/// Lets concurrent callers share one read of the same key. Each keeps its own deadline, and may cancel.
 final class SharedReads: Sendable {
     typealias Outcome = Result<GetResponse, CallFailure>
 

@@ -4,7 +4,7 @@ package import KVSharding
 package import KVTransport
 import KVWire
 
-/// Connections of who knows the cluster's secret: it and the server prove that to each other.
+/// Connections on which both sides prove that they know the cluster's secret.
 extension ConnectionOptions {
     /// - Parameter node: the name that the other side sees.
     package init(memberOf cluster: ClusterIdentity, node: String, process: UInt64) {
@@ -16,7 +16,7 @@ extension ConnectionOptions {
         }
     }
 
-    /// R1: an address may lead to a stranger.
+    /// R1: an address may lead to the wrong node or cluster.
     private static func check(_ hello: Hello, of name: String, cluster: String) throws(RPCError) {
         if hello.cluster != cluster {
             throw RPCError(

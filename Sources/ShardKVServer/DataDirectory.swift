@@ -14,12 +14,12 @@ struct DataDirectory: Sendable {
     let log: RecordLog
     let found: FoundRecords
 
-    /// How long a write waits for its flush, at most, where nobody waits for it.
+    /// The longest time until a flush, if no write waits for it.
     private static let flushMilliseconds = 500
     /// Of both threads. It is shorter than that of the event loops, so they need not wait for a core behind these.
     private static let timeSliceMicroseconds: UInt32 = 500
 
-    /// Reads the directory, which is made if it is missing.
+    /// Reads the directory. Creates it if it is missing.
     static func open(
         _ path: String,
         cluster: String,
@@ -94,7 +94,7 @@ struct DataDirectory: Sendable {
         try? await threads.shutdownGracefully()
     }
 
-    /// Leaves the core between two steps before the system takes it within one, where the thread may hold a lock.
+    /// Yields the core between two steps, so that the system does not preempt the thread while it holds a lock.
     private static func repeatWithPauses(_ step: () -> Bool) {
         var began = ContinuousClock.now
         while step() {

@@ -51,7 +51,7 @@ package final class NodeServer: Service {
     private static let tickMilliseconds = 50
     /// How often the registry is read for no other reason than to know whether it works.
     private static let registryMilliseconds = 5000
-    /// How long clients have, after GOAWAY and after the last late answer, to take their answers.
+    /// How long clients have to read their answers, after GOAWAY and the last late answer.
     private static let farewellMilliseconds = 500
 
     private let configuration: Configuration

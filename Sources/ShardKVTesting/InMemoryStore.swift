@@ -62,12 +62,14 @@ public final class InMemoryStore: KeyValueStore {
     /// How many keys have a value.
     public var count: Int { state.withLock { state in state.records.keys.count { state.record($0) != nil } } }
 
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]? {
         try await getEntry(key, options: options)?.value
     }
 
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry? {
         try perform(key) { state in
             state.record(key).map { record in
@@ -76,7 +78,8 @@ public final class InMemoryStore: KeyValueStore {
         }
     }
 
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func set(
         _ key: [UInt8],
         _ value: [UInt8],
@@ -92,7 +95,8 @@ public final class InMemoryStore: KeyValueStore {
         }
     }
 
-    /// See `KeyValueStore`, also for the errors.
+    /// See `KeyValueStore`.
+    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     @discardableResult
     public func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
         try options.check()

@@ -5,7 +5,7 @@ internal import Glibc
 ///
 /// Each process adds a line: `process 8123 pid 4711`. So the last line is that of the process that holds the lock.
 struct NodeLocks: Sendable {
-    /// Beyond it the file begins anew; so it tells of the last few hundred processes.
+    /// Above this size the file starts again, so it lists the last few hundred processes.
     private static let maxFileBytes = 32 << 10
 
     let folder: Folder

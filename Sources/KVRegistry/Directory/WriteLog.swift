@@ -71,7 +71,7 @@ struct WriteLog: ~Copyable {
         return true
     }
 
-    /// Those of earlier revisions, and those of processes that were slower, and ended.
+    /// Removes the files of earlier revisions, and those of processes that lost the race and ended.
     private func removeWrites(before name: WriteName) {
         for other in (try? writes.names())?.compactMap({ WriteName($0) }) ?? []
         where other.revision <= name.revision && other != name {

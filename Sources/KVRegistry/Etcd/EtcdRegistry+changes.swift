@@ -59,7 +59,8 @@ extension EtcdRegistry {
     }
 }
 
-/// Between those who bring changes and the one who takes them in: what was replaced before it was taken is skipped.
+/// A buffer between the producers of changes and their consumer. It skips values that were replaced before they were
+/// read.
 private final class ChangeFeed: Sendable {
     private let state: Mutex<(table: RegistryTable, told: UInt64)>
     private let signals: AsyncStream<Void>

@@ -72,7 +72,7 @@ package struct AccessList: Sendable, Hashable {
         guard let permissions = Permissions(words[1]) else {
             throw fault("unknown permission in the second word: use read, write or administer")
         }
-        // Neither is told which word it was: it may be a token.
+        // The messages do not quote the word, because it may be a token.
         if AccessToken(words[2]) != nil { throw fault("the third word is a token itself: write its SHA-256") }
         if words[2] == "certificate" {
             return Entry(name: String(words[0]), permissions: permissions, proof: .certificate)

@@ -1,6 +1,6 @@
 internal import COpenSSL
 
-/// A secret that gives permissions to who shows it. It does not appear where it is printed.
+/// A secret that gives permissions to its holder. Its description hides it.
 package struct AccessToken: Sendable, Hashable, CustomStringConvertible, CustomReflectable {
     private static let prefix = "shardkv_"
 

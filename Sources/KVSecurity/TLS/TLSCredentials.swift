@@ -1,8 +1,7 @@
 internal import KVCore
 internal import Synchronization
 
-/// The files of one side's TLS, and what they held when they could last be used. New connections take that; others live
-/// on.
+/// One side's TLS files, and their last valid contents. New connections use those; open connections are not affected.
 package final class TLSCredentials: Sendable {
     package enum Change: Sendable, Hashable {
         case none

@@ -20,7 +20,7 @@ extension TLSError {
         return (0, String(cString: strerror(number)))
     }
 
-    /// What an alert says of which the other side thinks that it ends the connection; RFC 8446, 6.2.
+    /// The error for a fatal alert from the peer (RFC 8446, 6.2).
     static func ofAlert(_ number: Int32) -> TLSError {
         switch number {
         case 42, 43, 46: TLSError("it refuses this side's certificate")

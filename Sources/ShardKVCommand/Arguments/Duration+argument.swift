@@ -48,7 +48,7 @@ extension Duration: @retroactive ExpressibleByArgument {
         return "\(nanoseconds)ns"
     }
 
-    /// Saturates, so that a length of time no clock lives to see stays one.
+    /// Saturates instead of overflowing.
     var saturatedNanoseconds: UInt64 {
         let (seconds, attoseconds) = components
         if seconds < 0 || attoseconds < 0 { return 0 }

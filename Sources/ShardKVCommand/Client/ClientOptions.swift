@@ -86,7 +86,7 @@ struct ClientOptions: ParsableArguments {
         }
     }
 
-    /// As the first server says that answers; the client itself follows a file, which may say something else.
+    /// The answer of the first server that responds. It may differ from the file that the client follows.
     /// - Parameter nodes: those to ask; nil = all.
     func mapInForce(
         _ client: ShardKVClient,

@@ -8,8 +8,8 @@ enum StandardStream: Int32 {
 
     var isTerminal: Bool { isatty(rawValue) == 1 }
 
-    /// Takes the places of those that the process was started without: the next file or connection would get them, and
-    /// bytes that are not its own. Reading and writing fail there, as they would on closed ones.
+    /// Opens placeholders for the standard descriptors that are closed at the start. Otherwise the next file or
+    /// connection would get one of them, and receive output. Reads and writes of a placeholder fail.
     static func fillClosed() {
         for stream in [input, output, error] where fcntl(stream.rawValue, F_GETFD) == -1 {
             _ = open("/dev/null", stream == .input ? O_WRONLY : O_RDONLY)
@@ -21,8 +21,8 @@ enum StandardStream: Int32 {
         try Self.write(bytes, to: rawValue)
     }
 
-    /// As `write`, for a command that has more to do than to print: where nobody reads, work is left undone, so that
-    /// the exit code is not 0 but what SIGPIPE gives.
+    /// As `write`, for a command that does more than print. If the reader is gone, work is left undone, so the exit
+    /// code is that of SIGPIPE and not 0.
     func writeReply(_ bytes: [UInt8]) throws(CommandFailure) {
         do throws(CommandFailure) { try write(bytes) } catch {
             throw error.exitCode == 0 ? CommandFailure("", exitCode: 128 + SIGPIPE) : error
@@ -52,7 +52,7 @@ enum StandardStream: Int32 {
         try write(Array(text.utf8))
     }
 
-    /// A line for the person who watches. Nothing happens if standard error is gone.
+    /// Writes a line to standard error, and ignores failures.
     static func note(_ line: String) {
         try? StandardStream.error.write(line + "\n")
     }

@@ -30,7 +30,7 @@ final class LineReader: LineSource {
 }
 
 extension StandardStream {
-    /// A terminal passes on no more of a line, its newline included, and cuts it without a word.
+    /// A terminal silently cuts lines at this length, including the newline.
     private static let terminalLineBytes = 4096
 
     /// Waits for some bytes of standard input; empty = its end.
