@@ -44,7 +44,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         public static let aborted = Code(status: .aborted)
         /// A sum is beyond 64 bits.
         public static let outOfRange = Code(status: .outOfRange)
-        /// The server is of an older version and does not know the call.
+        /// The server does not know the call.
         public static let unimplemented = Code(status: .unimplemented)
         /// A defect, here or in the server.
         public static let `internal` = Code(status: .internal)
