@@ -121,6 +121,14 @@ final class Cluster: @unchecked Sendable {
         try RawConnection.toServer(at: port(node)).call([GetViewRequest(shard: 1)])[0].members.map(\.node)
     }
 
+    /// Waits until n1 is the primary of shard 1, as the map wants, and returns the members.
+    func settledMembers() async throws -> [String] {
+        try await waitReady()
+        try await eventually("n1 is the primary") { try members(at: "n1").first == "n1" }
+        try await waitReady()
+        return try members(at: "n1")
+    }
+
     /// Starts an etcd that lives as long as the result does.
     func startEtcd() async throws -> (process: RunningProcess, port: Int) {
         let ports = try freePorts(2)

@@ -10,13 +10,31 @@ extension ProcessTests {
         /// The replicas reach the primary, so the view stays as it is.
         @Test func aWriteGetsToAPrimaryThatOnlyOtherNodesReach() async throws {
             let cluster = try Cluster(nodes: 3, shards: [[1, 2, 3]], hasLinks: true)
-            try await cluster.waitReady()
-            let members = try cluster.members(at: "n1")
+            let members = try await cluster.settledMembers()
             cluster.links[members[0]]?.cut(Link.client)
             let set = try await cluster.set("key", "new", "--timeout", "6s")
             #expect(set.exitCode == 0, "\(set.errors)")
             #expect(try await cluster.get("key", "--timeout", "6s").text == "new")
             #expect(try cluster.members(at: members[1]).first == members[0])
+        }
+
+        /// It answers heartbeats, so only the missing answer shows that it fails. With etcd, nobody knows that the old
+        /// primary has ended, so both others seem silent to the new one.
+        @Test func aReplicaThatGivesANewPrimaryNoTailIsDropped() async throws {
+            let cluster = try Cluster(nodes: 3, shards: [[1, 2, 3]], hasLinks: true, starts: false)
+            let etcd = try await cluster.startEtcd()
+            defer { etcd.process.signal(SIGKILL) }
+            for node in cluster.nodes {
+                try cluster.start(node, options: ["--registry", "etcd://127.0.0.1:\(etcd.port)"])
+            }
+            let members = try await cluster.settledMembers()
+            #expect(try await cluster.set("key", "value").exitCode == 0)
+            // The type of a request's frame, its flags and its method.
+            let gather: [UInt8] = [2, 0] + withUnsafeBytes(of: GatherRequest.method.rawValue.littleEndian, Array.init)
+            cluster.links[members[2]]?.state.withLock { $0.alter = { $0.dropFirst(4).starts(with: gather) ? [] : $0 } }
+            cluster.server(members[0]).signal(SIGKILL)
+            try await eventually("the replica is dropped") { cluster.logs.contains("went on without this one") }
+            #expect(try await cluster.get("key", "--timeout", "20s").text == "value")
         }
 
         /// The primary is cut off from the other node and from etcd, and is dropped. The backup reaches both nodes.
@@ -29,8 +47,7 @@ extension ProcessTests {
             for (node, link) in toEtcd {
                 try cluster.start(node, options: ["--registry", "etcd://127.0.0.1:\(link.port)"])
             }
-            try await cluster.waitReady()
-            let members = try cluster.members(at: "n1")
+            let members = try await cluster.settledMembers()
             let (dropped, other) = (members[0], members[1])
             let (old, new) = ((0..<100).map { "old\($0)" }, (0..<300).map { "new\($0)" })
             try #require(try await cluster.shell(old.map { "set \($0) v" }).allSatisfy { $0 == "OK" })
@@ -63,8 +80,7 @@ extension ProcessTests {
                 let registry = "etcd://127.0.0.1:\(etcd.port)"
                 try cluster.start(node, options: ["--registry", registry, "--admin-listen", "127.0.0.1:\(port)"])
             }
-            try await cluster.waitReady()
-            let members = try cluster.members(at: "n1")
+            let members = try await cluster.settledMembers()
             let (living, dead) = (cluster.links[members[1]]!, cluster.links[members[2]]!)
             etcd.process.signal(SIGSTOP)
             cluster.server(members[2]).signal(SIGKILL)

@@ -209,10 +209,13 @@ extension Node {
         {
             [self] result in
             guard case .success(let response) = result else {
-                guard case .failure(let error) = result, error.reason == .indeterminate, !isLarge else {
-                    return end(false)
+                guard case .failure(let error) = result, error.reason == .indeterminate else { return end(false) }
+                guard isLarge else { return gatherTail(copier, isLarge: true, end) }
+                // R8: a replica that answers heartbeats, but gives no tail, is dropped all the same.
+                if error.code == .deadlineExceeded, withStream(copier.shard, { $0.view == copier.view }) {
+                    step(.unanswered(node: copier.source))
                 }
-                return gatherTail(copier, isLarge: true, end)
+                return end(false)
             }
             let context = context
             let isTaken = withStream(copier.shard) { stream in

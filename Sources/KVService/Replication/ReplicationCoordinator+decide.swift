@@ -134,7 +134,9 @@ extension ReplicationCoordinator {
         let others = peers.indices.filter { index in
             map?.nodes[peers[index].name] != nil && peers[index].contactAt > 0 && !ended.contains(peers[index].process)
         }
-        guard 2 * others.count(where: isSilent) > others.count else { return false }
+        // One node that answers heartbeats and nothing else is no sign of that, and would never act.
+        let stuck = others.count { now < peers[$0].stuckUntil && now <= peers[$0].contactAt + times.silence }
+        guard 2 * (others.count(where: isSilent) - (stuck == 1 ? 1 : 0)) > others.count else { return false }
         let peer = peers[peerIndex[member.node]!]
         // The member lives, and this node cannot reach it. The member will drop this node.
         let isAsking = peer.askingProcess == member.process && now < peer.askedAt + times.lease
