@@ -120,11 +120,11 @@ extension ProcessTests {
             #expect(well["shard"]?.contains("1 of 2") == true, "\(well)")
             #expect(well["map"]?.contains("n1, n2, n3") == true, "\(well)")
             #expect(well["view"]?.contains("; the first is the primary") == true, "\(well)")
-            #expect(well["REPLICA"]?.contains(/VERSION +DEADLINE +LATENCY +STATE/) == true, "\(well)")
+            #expect(well["REPLICA"]?.contains(/VERSION +TTL +LATENCY +STATE/) == true, "\(well)")
             for node in cluster.nodes {
                 let row = try #require(well[node])
                 #expect(row.contains("127.0.0.1:\(cluster.port(node))"), "\(row)")
-                #expect(row.contains(/live +\d+ +never +\d+\.\d\dms +healthy/), "\(row)")
+                #expect(row.contains(/live +\d+ +none +\d+\.\d\dms +healthy/), "\(row)")
             }
             #expect(well["next"]?.contains("the cheaper of two random replicas, cost") == true, "\(well)")
 

@@ -51,11 +51,10 @@ extension ProcessTests {
         @Test func manyWritesCostNoReplica() async throws {
             let cluster = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]])
             try await cluster.waitReady()
-            let value = String(repeating: "x", count: 1 << 20)
-            for _ in 0..<3 {
-                let stored = try await cluster.shell((0..<25).map { "set key\($0) \(value)" }, "--timeout", "10s")
-                #expect(stored == Array(repeating: "OK", count: 25))
-            }
+            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let value = [UInt8](repeating: 1, count: 1 << 20)
+            for count in 0..<75 { try await client.set("key\(count % 25)", value, timeout: .seconds(10)) }
+            await client.close()
             #expect(!cluster.logs.contains("went on without"), "\(cluster.logs)")
         }
 

@@ -145,8 +145,7 @@ extension ProcessTests {
         /// The network changes a key on its way from the primary to the other replica.
         @Test func replicasDiffer() async throws {
             let cluster = try Cluster(nodes: 2, shards: [[1, 2]], hasLinks: true)
-            try await cluster.waitReady()
-            let other = try #require(try cluster.members(at: "n1").last)
+            let other = try await cluster.settledMembers()[1]
             cluster.links[other]?.state.withLock {
                 $0.alter = { $0.replacing(Array("stray-1".utf8), with: Array("stray-2".utf8)) }
             }

@@ -70,9 +70,8 @@ extension ProcessTests {
                 shards: [[1, 2]],
                 options: ["--max-memory=128MiB", "--max-value-bytes=8MiB"]
             )
-            try await cluster.waitReady()
-            let explained = try await shardkv("explain", "k", "--shardmap", cluster.mapPath).text
-            let (primary, other) = explained.contains("n1, n2; the first") ? ("n1", "n2") : ("n2", "n1")
+            let members = try await cluster.settledMembers()
+            let (primary, other) = (members[0], members[1])
             let before = residentBytes(cluster.server(other).identifier)
             // A Set of k to 1 MiB of zeros, without a view, whose caller waits for 49 days.
             let header: [UInt8] = [7, 0, 0x10, 0, 2, 0, 1, 0, 1, 0, 0, 0, 255, 255, 255, 255]

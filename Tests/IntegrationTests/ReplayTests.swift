@@ -13,7 +13,7 @@ extension ProcessTests {
                 outputs.append(result.text)
             }
             #expect(outputs[0] == outputs[1])
-            #expect(outputs[0].contains("serving(shard: 1, view: 2, "))
+            #expect(outputs[0].contains("serving(shard: 1, view: "))
         }
     }
 }

@@ -1,4 +1,5 @@
 import Foundation
+import ShardKV
 import Testing
 
 extension ProcessTests {
@@ -94,10 +95,11 @@ extension ProcessTests {
         @Test func expiredValuesGiveTheirMemoryBack() async throws {
             let cluster = try Cluster(nodes: 1, shards: [[1], [1]])
             try await cluster.waitReady()
-            let value = String(repeating: "x", count: 1 << 20)
+            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let value = [UInt8](repeating: 1, count: 1 << 20)
             let before = residentBytes(cluster.server("n1").identifier)
-            let lines = try await cluster.shell((0..<100).map { "set key\($0) \(value) 15000" }, "--timeout", "30s")
-            #expect(lines.allSatisfy { $0 == "OK" })
+            for key in 0..<100 { try await client.set("key\(key)", value, ttl: .seconds(15), timeout: .seconds(30)) }
+            await client.close()
             let full = residentBytes(cluster.server("n1").identifier)
             #expect(full - before > 90 << 20)
             try await eventually("80 % of the memory is back", within: 60) {
