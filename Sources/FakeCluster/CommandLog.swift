@@ -5,7 +5,7 @@ struct CommandLog {
     private struct Command {
         let event: NodeEvent?
         let key: [UInt8]?
-        /// Of its writes so far.
+        /// The call ids of its writes so far.
         var calls: [CallID] = []
     }
 

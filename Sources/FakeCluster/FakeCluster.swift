@@ -35,7 +35,7 @@ final class FakeCluster: Sendable {
     }
 
     struct State {
-        /// Of each node, by the shard: a node may be behind.
+        /// Each node's views, by shard. A node may be behind.
         var views: [String: [Int: View]] = [:]
         var rules: [(rule: FaultRule, uses: [String: Int])] = []
         var store = FakeStore()
@@ -51,7 +51,7 @@ final class FakeCluster: Sendable {
     let state = Mutex(State())
     let map: ShardMap
     private let clockOffsetMilliseconds: Int64
-    /// Of all nodes.
+    /// The ports of all nodes.
     private let ports: [String: Int]
 
     /// The shards' first views are as the map wants them.

@@ -20,7 +20,7 @@ struct FakeStore {
     private var last = Version(view: View.Number.first, count: 0)
     /// By the shard, then by the client.
     private var calls: [Int: [UInt64: Calls]] = [:]
-    /// Of all shards.
+    /// The floor of all shards.
     private var floor: UInt64 = 0
 
     /// What a client may read at `clock`.

@@ -12,7 +12,7 @@ struct ScenarioRun {
     private static let replyLimitMilliseconds: Int32 = 60_000
 
     struct Verdict {
-        /// Of the scenario's file; 0 = of none.
+        /// The line in the scenario's file. 0 = none.
         let lineNumber: Int
         let text: String
         /// Nil = as expected.

@@ -12,7 +12,7 @@ package protocol ClusterSender: RequestSender {
     /// Where to find a node that the shard map may not list: a member of a view. The shard map's own addresses win.
     func learn(_ member: View.Member)
 
-    /// `send`, which returns `late` when no answer has come after the patience. May do so at once.
+    /// `send`, which returns `late` if no answer has come in the given time. May do so at once.
     func attempt<Request: RequestMessage>(
         _ request: Request,
         to node: String,

@@ -84,7 +84,7 @@ extension ClusterClient {
             switch result {
             case .success(let response): self.take(response)
             case .failure(var failure):
-                failure.message = "no server told the shard map: \(failure.message)"
+                failure.message = "no server returned the shard map: \(failure.message)"
                 self.mapFetch.ended(failure)
             }
         }

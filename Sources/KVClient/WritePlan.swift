@@ -16,7 +16,7 @@ package enum WriteOutcome: Sendable, Hashable {
 
 /// Sends a Set or a Delete to the primary of its shard, again and again, until it is answered (S5).
 ///
-/// Every attempt carries the same call id, so the write takes effect once. While the primary does not answer, the client
+/// Every attempt carries the same call id, so the write takes effect once. If the primary does not answer, the client
 /// looks for a newer view, and also sends the call through another member. A replicating client first offers a Set to
 /// all replicas (S10).
 struct WritePlan<Request: MutationRequest>: CallPlan {

@@ -16,7 +16,7 @@ final class Call {
 
     let stream: Int32
     var endpoint: Endpoint?
-    /// Of its request's headers, as HTTP/2 counts them.
+    /// The size of the request's headers, as HTTP/2 counts it.
     var headerBytes = 0
     var isPost = false
     var isGRPC = false

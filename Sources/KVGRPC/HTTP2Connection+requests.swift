@@ -104,7 +104,7 @@ extension HTTP2Connection {
 
     private static let scheme = Array("bearer ".utf8)
 
-    /// Of `Bearer TOKEN`; nil for any other scheme.
+    /// The token in `Bearer TOKEN`. Nil for any other scheme.
     private static func token(_ authorization: UnsafeRawBufferPointer) -> [UInt8]? {
         guard authorization.count > scheme.count, zip(authorization, scheme).allSatisfy({ $0 | 0x20 == $1 }) else {
             return nil

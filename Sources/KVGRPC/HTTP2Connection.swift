@@ -10,9 +10,9 @@ internal import KVWire
 final class HTTP2Connection: PortSession {
     struct Limits {
         var maxCalls = 1024
-        /// Of a request's header fields, as HTTP/2 counts them.
+        /// The size limit of a request's header fields, as HTTP/2 counts it.
         var maxHeaderBytes = 16 << 10
-        /// Of a message.
+        /// The size limit of a message.
         var maxPayloadBytes: Int
         /// While calls have so much to send, no other one is executed.
         var outputBytes: Int
@@ -51,13 +51,13 @@ final class HTTP2Connection: PortSession {
     let callGuard: (any CallGuard)?
     /// The client speaks no TLS, and has to.
     var needsTLS = false
-    /// Those of the certificate that the client has proved.
+    /// The DNS names in the client's verified certificate.
     var certificateNames: [String] = []
     /// What that call shows.
     var token: [UInt8]?
     /// When the last bytes arrived, in milliseconds of the steady clock; 0 = none have.
     private(set) var now: UInt64 = 0
-    /// Of messages, since the last look for slow calls.
+    /// The bytes of messages transferred since the last check for slow calls.
     var movedBytes = 0
     var isServing = true
     private(set) var isDraining = false

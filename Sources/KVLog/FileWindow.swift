@@ -1,7 +1,7 @@
 /// A file's bytes, read in large pieces. What the disk cannot read counts as zeros, which no checksum accepts.
 struct FileWindow: ~Copyable {
     private let file: any DiskFile
-    /// Of the file, in bytes.
+    /// The size of the file, in bytes.
     let size: Int
     private var buffer: UnsafeMutableRawBufferPointer
     /// What of the file is in the buffer.

@@ -64,7 +64,7 @@ final class Frame: @unchecked Sendable {
 /// What stands before the records of a frame. Shape: 32 bytes.
 struct FrameHeader {
     var payloadBytes: Int
-    /// Of the frame in its file, in bytes.
+    /// The offset of the frame in its file, in bytes.
     var position: Int
     /// Up to which position the file was safely on the disk when the frame was written.
     var flushed: Int

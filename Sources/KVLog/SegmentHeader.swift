@@ -1,6 +1,6 @@
 import CLinux
 
-/// Whose data a directory holds.
+/// The owner of the data in a directory.
 package struct LogIdentity: Sendable, Hashable {
     package var cluster: String
     package var node: String

@@ -18,7 +18,7 @@ struct SegmentReader: ~Copyable {
     private var window: FileWindow
     private let entry: Manifest.File
     private let ignoresFlushedMarks: Bool
-    /// Of the frame that is being read.
+    /// The records of the frame that is being read.
     private var records: [LogRecord] = []
 
     init(_ file: any DiskFile, _ entry: Manifest.File, ablations: LogAblations = []) throws(DiskError) {

@@ -27,7 +27,7 @@ struct LoopClock {
     /// `busy` at this moment.
     var busyNow: UInt64 { Self.milliseconds(CLOCK_MONOTONIC) - idle }
 
-    /// Of the steady clock, at this moment.
+    /// The steady clock at this moment.
     var now: UInt64 { steady.milliseconds }
 
     private static func milliseconds(_ clock: clockid_t) -> UInt64 { SteadyClock.read(clock) }

@@ -7,7 +7,7 @@ final class ServerGauges: Sendable {
     let isDraining = Atomic<Bool>(false)
     let isStopping = Atomic<Bool>(false)
     let connectionCount = Atomic<Int>(0)
-    /// Those of them that are anonymous.
+    /// How many connections are anonymous.
     let anonymousCount = Atomic<Int>(0)
     let heldBytes = Atomic<Int>(0)
     /// A loop that is asked to free memory closes a connection only if its weight is at least this.

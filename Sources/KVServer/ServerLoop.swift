@@ -29,7 +29,7 @@ struct ServerLoop: ~Copyable {
         byteCount: ServerLoop.bufferBytes + CrossConnectionBatch.mostBytes,
         alignment: 64
     )
-    /// Of connections with TLS.
+    /// The buffers that all connections with TLS share.
     let workspace: TLSWorkspace
     var connections: [Connection.Pointer] = []
     /// The same by their numbers.

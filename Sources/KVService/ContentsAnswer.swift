@@ -15,7 +15,7 @@ final class ContentsAnswer: LongAnswer {
     /// Without its payload.
     private let frame: RequestFrame
     private let store: ShardStore
-    /// Of the shard's replica.
+    /// The generation of the shard's replica.
     private let generation: UInt64
     private let first: ScanCursor
     /// Nil = the shard's end is reached.

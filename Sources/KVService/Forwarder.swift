@@ -16,7 +16,7 @@ final class Forwarder: Sendable {
         /// When it stops waiting, by the monotonic clock.
         let deadline: UInt64
         let connection: ConnectionLiveness?
-        /// Of the request, and of its answer as far as that is known.
+        /// The size of the request, and of its answer if that is known.
         let bytes: Int
         fileprivate(set) var attempts = 0
     }

@@ -17,7 +17,7 @@ package final class Node: Sendable {
     package let cluster: ClusterIdentity
     package let limits: Limits
     package let pool: MemoryPool
-    /// Of each store's digests.
+    /// The number of buckets in each store's digests.
     let bucketCount: Int
     package let serverVersion: String
     /// Where the views are kept, for the status.

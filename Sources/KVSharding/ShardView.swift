@@ -1,13 +1,13 @@
 import KVCore
 
-/// Who holds a shard. There is one sequence of views for each shard, in the registry; each is replaced by the next one
-/// with a compare-and-set (R2).
+/// The replicas of a shard. The registry has one sequence of views for each shard. A compare-and-set replaces each view
+/// by the next (R2).
 package struct ShardView: Sendable, Hashable {
     /// A replica of one shard. It is another one when its node has lost its memory, and when it was dropped and joins
     /// again.
     package struct Replica: Sendable, Hashable {
         package var node: String
-        /// Of the node's memory.
+        /// The incarnation of the node's memory.
         package var incarnation: UInt64
         /// Tells whether the system knows that the replica's process has ended.
         package var process: UInt64

@@ -6,7 +6,7 @@ public struct RecordView {
     public let key: UnsafeRawBufferPointer
     /// Empty for tombstones.
     public let value: UnsafeRawBufferPointer
-    /// Of the write that made the record.
+    /// The version of the write that made the record.
     public let version: Version
     /// The deadline in milliseconds, by the clock of `merge` and `sweep`; 0 = never, and for tombstones.
     public let expiresAt: UInt64

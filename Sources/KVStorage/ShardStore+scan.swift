@@ -5,7 +5,7 @@ extension ShardStore {
     /// exists from the first page to the last is visited at least once, whatever is written meanwhile.
     ///
     /// A page ends after the record with which its records reach `maxBytes`, or once it did `budget` nanoseconds of
-    /// work by estimate (see `MaintenanceCost`): it may be empty. `visit` runs under the lock of a stripe: it copies what
+    /// work by estimate (see `MaintenanceCost`): it may be empty. `visit` runs under a stripe's lock: it copies what
     /// it needs, and calls nothing of this store. It returns whether it took the record: only then its bytes count.
     package func scan(
         from cursor: ScanCursor,

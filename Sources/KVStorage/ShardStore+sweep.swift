@@ -27,9 +27,9 @@ struct SweepPosition {
 }
 
 extension ShardStore {
-    /// Goes on with the endless pass that reports values past their deadline, and drops tombstones that are older than
-    /// the retention. It changes no value. It also moves records out of slabs that compaction empties. Segments in which
-    /// nothing is due are skipped.
+    /// Continues the repeated pass that reports values past their deadline, and drops tombstones that are older than
+    /// the retention. It changes no value. It moves records out of slabs that compaction empties. It skips segments
+    /// in which nothing is due.
     ///
     /// A call ends at the end of a pass, or once it did `budget` nanoseconds of work by estimate, and holds a stripe's
     /// lock for no more than that: the next call goes on in the middle of a segment. Times are in milliseconds.
@@ -37,10 +37,10 @@ extension ShardStore {
     /// - Parameters:
     ///   - removable: tombstones of a greater version stay.
     ///   - patienceMilliseconds: how long due records in a segment of 512 records or more may wait to be batched;
-    ///     in a smaller one so much less; tombstones that are due wait four times as long. Looking through a segment
+    ///     in a smaller one, less; tombstones that are due wait four times as long. Looking through a segment
     ///     costs the same for one record that is due as for some.
     ///   - expired: gets the key of each value past its deadline, once or more in each pass, until a write replaces the
-    ///     value. It runs under the stripe's lock, so it calls nothing of this store. It returns whether it took the key.
+    ///     value. It runs under the stripe's lock, so it must not call this store. It returns whether it took the key.
     package func sweep(
         now: UInt64,
         tombstoneRetentionMilliseconds: UInt64,

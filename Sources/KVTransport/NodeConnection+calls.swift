@@ -40,7 +40,7 @@ extension NodeConnection {
         }
     }
 
-    /// Sends a request and waits for its answer until `deadline`, but not much longer than `patience`, in milliseconds.
+    /// Sends a request and waits for its answer until `deadline`, but at most about `patience` milliseconds.
     @inline(__always)
     func attempt(_ request: some RequestMessage, now: Int64, deadline: Int64, patience: Int64) async -> Outcome {
         // Round up, so that many waits end together and need few scans of the table. The result is later than `now`,

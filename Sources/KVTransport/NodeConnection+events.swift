@@ -93,7 +93,7 @@ extension NodeConnection {
                 return FrameHeader.byteCount
             }
             state.withLock { $0.channel }?.writeAndFlush(answer, promise: nil)
-        // Of a later version, or only for servers.
+        // These frames belong to a later protocol version, or are only for servers.
         default: break
         }
     }

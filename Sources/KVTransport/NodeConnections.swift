@@ -17,7 +17,7 @@ package final class NodeConnections: RequestSender {
 
     private struct State {
         var endpoints: [String: NodeEndpoint]
-        /// Of nodes that are not among `endpoints`.
+        /// The addresses of nodes that are not among `endpoints`.
         var learned: [String: NodeEndpoint] = [:]
         var nodes: [String: Node] = [:]
         /// All that have not ended, those that take no more calls included.
@@ -93,7 +93,7 @@ package final class NodeConnections: RequestSender {
         }
     }
 
-    /// `send`, which ends early with `late` when no answer has come after the patience, or where the node has said no
+    /// `send`, which ends early with `late` if no answer has come in the given time, or if the node has said no
     /// HELLO yet.
     @specialized(where Request == GetRequest)
     @specialized(where Request == SetRequest)

@@ -44,7 +44,7 @@ package struct ShardStatus: Sendable, Hashable {
     package var joining: [View.Member] = []
     /// How long it has been copying; 0 = it is not.
     package var copyElapsedMilliseconds: UInt64 = 0
-    /// Of the live records that do not expire within seconds.
+    /// The digest of the shard's live records.
     package var digest: UInt64 = 0
 
     package init(shard: Int, state: ShardState, keys: UInt64 = 0, bytes: UInt64 = 0, tombstones: UInt64 = 0) {
@@ -62,7 +62,7 @@ package struct ConnectionUsage: Sendable, Hashable {
     package var limit = 0
     /// How many of `limit` are kept for other nodes and operators.
     package var reserved = 0
-    /// Of incomplete requests and unread answers.
+    /// The memory of incomplete requests and unread answers.
     package var bytes = 0
     package var limitBytes = 0
     /// Connections that ended for the memory that they held, since the server's start.

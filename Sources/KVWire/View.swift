@@ -1,6 +1,6 @@
 internal import CKeyValueProto
 
-/// Who holds a shard. Of two views of a shard the one with the greater number is right.
+/// The replicas of a shard. Of two views of a shard, the one with the greater number is valid.
 package struct View: ConvertedMessage, Hashable {
     package struct Member: Sendable, Hashable {
         package var node: String

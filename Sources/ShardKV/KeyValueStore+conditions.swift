@@ -104,7 +104,7 @@ extension KeyValueStore {
             let left = end.map { $0 - .now }
             if let left, left <= .zero { break }
             if let output = try await attempt(left) { return output }
-            // Those who met here do not meet again.
+            // A random wait keeps callers that conflicted from conflicting again.
             let longest = Duration.milliseconds(1 << min(round, 5))
             do { try await Task.sleep(for: longest * Double.random(in: 0...1)) } catch {
                 throw ShardKVError(.cancelled, "the call was cancelled")

@@ -36,7 +36,7 @@ public struct ReadOptions: Hashable, Sendable {
     public var staleAllowed: Bool
     /// Ask a second replica while the first takes unusually long; nil = as the store is configured.
     public var isHedged: Bool?
-    /// Of the whole call; nil = as the store is configured.
+    /// The timeout of the whole call. Nil = as the store is configured.
     public var timeout: Duration?
 
     /// The defaults, but for what is given.
@@ -75,7 +75,7 @@ public struct WriteOptions: Hashable, Sendable {
     public var condition: Condition
     /// What it needs of the disks; nil = as the store is configured.
     public var durability: Durability?
-    /// Of the whole call; nil = as the store is configured.
+    /// The timeout of the whole call. Nil = as the store is configured.
     public var timeout: Duration?
     /// How much of `ttl` has passed already, where it is the rest of an entry's.
     package var ttlPassed = Duration.zero

@@ -19,7 +19,7 @@ extension ShardKVClient {
         case roundRobin = "round-robin"
         /// Any replica, at random.
         case random
-        /// Of two random ones the one with the lower product of latency and requests under way.
+        /// Picks two random replicas, and takes the one with the lower product of latency and requests in flight.
         case leastCost = "least-cost"
     }
 

@@ -16,7 +16,8 @@ struct DataDirectory: Sendable {
 
     /// The longest time until a flush, if no write waits for it.
     private static let flushMilliseconds = 500
-    /// Of both threads. It is shorter than that of the event loops, so they need not wait for a core behind these.
+    /// The time slice of both threads. It is shorter than that of the event loops, so the loops need not wait for a
+    /// core.
     private static let timeSliceMicroseconds: UInt32 = 500
 
     /// Reads the directory. Creates it if it is missing.

@@ -22,7 +22,7 @@ final class SecurityFollower: Sendable {
         var rules: FollowedRules?
         /// Why a changed file is refused, by what it is.
         var faults: [String: String] = [:]
-        /// Those of the last call.
+        /// The problems that the last call found.
         var problems: [String] = []
         var secondsUntilRefusals = 0
     }

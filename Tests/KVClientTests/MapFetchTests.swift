@@ -67,7 +67,7 @@ import Testing
         world.run()
         let failure = try #require(read.failure)
         #expect(Set(failure.replicas.map(\.node)) == ["s1", "s2"])
-        #expect(failure.message.hasPrefix("no server told the shard map"))
+        #expect(failure.message.hasPrefix("no server returned the shard map"))
     }
 
     /// The servers hang: each caller waits as long as it wants to.

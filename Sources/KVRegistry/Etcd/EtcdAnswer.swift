@@ -36,7 +36,7 @@ struct EtcdAnswer: Decodable {
     let succeeded: Bool?
     let responses: [Response]?
     let result: Watched?
-    /// Of an error: a status code of gRPC, and words.
+    /// An error's gRPC status code and message.
     let code: Int?
     let message: String?
 

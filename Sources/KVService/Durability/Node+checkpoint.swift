@@ -20,7 +20,7 @@ struct CheckpointRun {
 /// How long the slices of all checkpoints took. A slice locks one stripe at a time, and requests for it wait meanwhile.
 package struct CheckpointSlices: Sendable {
     package private(set) var count = 0
-    /// Those of more than a millisecond.
+    /// How many slices took more than a millisecond.
     package private(set) var slowCount = 0
     package private(set) var longestNanoseconds: UInt64 = 0
     /// The most CPU time of one. It leaves out the waits for a core.

@@ -19,7 +19,7 @@ final class DifferenceCopy: Sendable {
     private let found: ShardStore
     /// The buckets that differ.
     private let buckets = Mutex(BucketSet(bits: []))
-    /// How far the member's wall clock is ahead of this node's monotonic one, modulo 2^64. The disk has its deadlines by
+    /// How far the member's wall clock is ahead of this node's monotonic one, modulo 2^64. The disk has deadlines by
     /// the wall clock, and this node's may be wrong after a start.
     private let wallAhead = Atomic<UInt64>(0)
 

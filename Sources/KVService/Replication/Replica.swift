@@ -7,7 +7,7 @@ struct Replica: Sendable {
 
     /// The newest that is known; nil = the shard never had one.
     var view: ShardView?
-    /// Of the view's entry in the registry.
+    /// The revision of the view's entry in the registry.
     var revision: UInt64 = 0
     /// Counts the node's changes of views; other nodes ask for those that they lack.
     var change: UInt64 = 0

@@ -3,7 +3,7 @@ import KVCore
 
 /// The result of a write.
 struct CallResult: BitwiseCopyable, Equatable {
-    /// Of its entry.
+    /// The version of the write's entry.
     var version: Version
     /// If the condition failed: the version of the key's value; `.none` = it had none.
     var current = Version.none

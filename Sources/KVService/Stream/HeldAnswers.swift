@@ -16,7 +16,7 @@ struct HeldAnswers: ~Copyable {
     /// In a queue, before the RESPONSE frame and the request.
     struct Held: BitwiseCopyable {
         var version: Version
-        /// Of the replica whose version that is.
+        /// The generation of the replica that gave the version.
         var generation: UInt64
         var connection: UInt64
         /// When its caller stops waiting.

@@ -34,7 +34,7 @@ struct StreamProgress {
     let generation: UInt64
     let commit: Version
     let acknowledged: Version
-    /// Of all replicas together; nil = this one is not the primary, so nobody tells it.
+    /// The disk position of all replicas together. Nil = this replica is not the primary, and does not know it.
     let disks: DiskPosition?
 }
 

@@ -178,7 +178,7 @@ extension ClusterStatus {
     /// Whether a second look is worth it.
     var mayDiffer: Bool { digests.values.contains { Set($0.values).count > 1 } }
 
-    /// Of each shard's members, by their nodes.
+    /// The digests of each shard's members, by node.
     private var digests: [Int: [String: UInt64]] {
         var digests: [Int: [String: UInt64]] = [:]
         for node in nodes {

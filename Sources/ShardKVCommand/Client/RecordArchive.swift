@@ -13,7 +13,7 @@ struct RecordArchive {
     }
 
     private let disks: [(path: String, disk: FileDisk)]
-    /// Of all files.
+    /// The size of all files.
     let bytes: Int
 
     init(_ directories: [String]) throws(CommandFailure) {

@@ -14,7 +14,7 @@ struct CommandFailure: Error, CustomStringConvertible {
 
     static let notFound = CommandFailure("", exitCode: 1)
 
-    /// Who reads the output has seen enough, as `head` has: no error.
+    /// The reader has closed the output, as `head` does. That is not an error.
     static let readerLeft = CommandFailure("", exitCode: 0)
 
     var description: String { message }

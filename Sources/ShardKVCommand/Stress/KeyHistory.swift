@@ -46,7 +46,7 @@ struct KeyHistory {
 
     /// The number of the newest Set; they count from 1.
     private(set) var lastSequence: UInt64 = 0
-    /// Those that an answer can depend on yet.
+    /// The writes that an answer can still depend on.
     private var writes: [Write] = []
     private var begunGets: [UInt64] = []
 
