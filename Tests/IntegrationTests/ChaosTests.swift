@@ -35,7 +35,7 @@ extension ProcessTests {
         }
 
         /// The checker is checked: servers that break a rule are caught. The simulation does the same for each rule.
-        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"), arguments: ["hold-write", "witness-read"])
+        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"), arguments: ["hold-write", "hold-read"])
         func aRuleThatIsLeftOutIsNoticed(rule: String) async throws {
             // A history shows it only with luck. The binary must have the switches, as a debug build has.
             let histories = ["--seconds", "8", "--pause", "5", "--seed", "7", "--histories", "12"]
