@@ -20,7 +20,7 @@ package protocol CallPlan: Sendable {
     mutating func ended(_ number: Int, _ result: Result<Request.Response, RPCError>, _ context: CallContext)
 
     /// An `offer` has ended; its number counts as that of a request.
-    mutating func offerEnded(_ number: Int, isTaken: Bool)
+    mutating func offerEnded(_ number: Int, _ result: Result<ReplicateSetResponse, RPCError>)
 
     /// The call is over, whatever its outcome. Nothing else is called afterwards.
     mutating func close()
@@ -30,7 +30,7 @@ package protocol CallPlan: Sendable {
 }
 
 extension CallPlan {
-    package func offerEnded(_ number: Int, isTaken: Bool) {}
+    package func offerEnded(_ number: Int, _ result: Result<ReplicateSetResponse, RPCError>) {}
     package func close() {}
 }
 

@@ -109,7 +109,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
                     if isTaken == false, let route = try? self.newestRoute() {
                         self.client.refreshView(of: route.shard, from: node)
                     }
-                    self.ended(number, answer) { plan, _ in plan.offerEnded(number, isTaken: isTaken == true) }
+                    self.ended(number, answer) { plan, _ in plan.offerEnded(number, answer) }
                 }
             case .wait(let time, let looksForView):
                 if let time { wake(at: time, now: now / 1000) }

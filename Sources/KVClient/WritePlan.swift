@@ -136,12 +136,15 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         }
     }
 
-    mutating func offerEnded(_ number: Int, isTaken: Bool) {
+    mutating func offerEnded(_ number: Int, _ result: Result<ReplicateSetResponse, RPCError>) {
         attempts[number].isUnderWay = false
-        guard isTaken else {
+        if case .failure(let error) = result, error.mayHaveExecuted { isInDoubt = true }
+        guard case .success(let response) = result, response.isTaken else {
             offer?.until = 0
             return
         }
+        // A witness passes its copy on, whatever the primary answers to another one.
+        isInDoubt = true
         offer?.missing -= 1
         #if ABLATIONS
             // The primary is asked first.
@@ -221,8 +224,6 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             let nodes = route.members + route.joining
             let until = min(deadline, context.now + shortWait)
             offer = Offer(request: ReplicateSetRequest(set), unasked: nodes[...], missing: nodes.count, until: until)
-            // A witness passes its copy on, whatever the primary answers to another one.
-            isInDoubt = true
         }
         guard let offer, context.now < offer.until else { return nil }
         guard let node = self.offer?.unasked.popFirst() else { return .wait(until: offer.until) }

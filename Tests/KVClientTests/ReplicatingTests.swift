@@ -79,6 +79,14 @@ import Testing
         #expect(failure?.isIndeterminate == true)
     }
 
+    @Test func aSetThatNoReplicaHasTakenIsNotInDoubt() throws {
+        let cluster = try cluster()
+        let refusal = RPCError(.invalidArgument, "value too large")
+        for node in ["n1", "n2", "n3"] { cluster.network.script(node, .fail(refusal), .fail(refusal)) }
+        let failure = #expect(throws: CallFailure.self) { try cluster.set("v") }
+        #expect(failure?.isIndeterminate == false && failure?.code == .invalidArgument)
+    }
+
     /// The primary takes the Set and dies, and no other replica gets it.
     private func lostWrite(_ cluster: TestCluster) throws {
         cluster.network.script("n1", .serve, .hang)

@@ -212,10 +212,11 @@ class ReplicatedSet(RunningWrite):
     def _answered(self, attempt: Attempt, payload: bytes) -> Done[int | None] | None:
         if attempt not in self._copies:
             return super()._answered(attempt, payload)
-        self._is_in_doubt = True
+        was_in_doubt, self._is_in_doubt = self._is_in_doubt, True
         if decoded(kv_pb2.ReplicateSetResponse, payload).taken:
             self._taken += 1
         else:
+            self._is_in_doubt = was_in_doubt  # a replica that declines keeps no copy
             self._copies_end = 0.0
         return Done(0) if self._taken == len(self._copies) else None
 
@@ -223,7 +224,7 @@ class ReplicatedSet(RunningWrite):
         if attempt not in self._copies:
             super()._failed(attempt, error)
             return
-        self._is_in_doubt |= attempt.answer.has_left
+        self._is_in_doubt |= error.may_have_executed
         self._copies_end = 0.0
 
 
