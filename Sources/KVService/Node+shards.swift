@@ -57,6 +57,7 @@ extension Node {
     private func replace(_ shard: Int, with store: ShardStore?) -> ShardStore? {
         withStream(shard) { stream in
             let (old, gate, generation, loops) = (stream.store, stream.gate, stream.generation + 1, stream.loops)
+            stream.countCallBytes(isEnding: true)
             stream = ShardStream(
                 shard: shard,
                 settings: table.settings,

@@ -86,7 +86,8 @@ extension NodeHandler {
             }
             let count =
                 cursor.position > 0
-                ? Int(clamping: cursor.position) : stream.calls.partCount(partBytes: stream.settings.messageBytes / 4)
+                ? Int(clamping: cursor.position)
+                : stream.calls.partCount(partBytes: min(4 << 20, limits.maxPayloadBytes / 4))
             response.calls = stream.calls.part(Int(cursor.stripe), of: count)
             if Int(cursor.stripe) + 1 < count {
                 let next = ScanCursor(stripe: cursor.stripe &+ 1, position: UInt64(count))

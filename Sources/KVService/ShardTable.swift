@@ -84,6 +84,8 @@ struct ShardTable: @unchecked Sendable {
         let slot = slots + (shard - 1)
         slot.pointee.lock._unsafeLock()
         defer { slot.pointee.lock._unsafeUnlock() }
-        return (body(&slot.pointee.stream), slot.pointee.stream.loops.takeDue())
+        let result = body(&slot.pointee.stream)
+        slot.pointee.stream.countCallBytes()
+        return (result, slot.pointee.stream.loops.takeDue())
     }
 }

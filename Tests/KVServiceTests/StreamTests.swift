@@ -1,6 +1,7 @@
 import KVCore
 import KVStorage
 import KVWire
+import Synchronization
 import Testing
 
 @testable import KVService
@@ -129,6 +130,54 @@ import Testing
         let key = [UInt8](repeating: 1, count: n1.limits.maxKeyBytes)
         replicas.store(key, Array(repeating: 1, count: n1.limits.maxValueBytes))
         #expect(n3.record(key)?.value?.count == n1.limits.maxValueBytes)
+    }
+
+    @Test func shardsWithLargeEntriesTakeTurns() {
+        let replicas = Replicas(shardCount: 2, members: 2)
+        let (n1, large) = (replicas.n1, [UInt8](repeating: 1, count: 300_000))
+        for shard in [1, 2] { for _ in 0..<24 { _ = n1.submit(replicas.set(n1.key(shard: shard), large)) } }
+        let first = n1.world.takeSent(to: ["n2"])
+        #expect(first.count == 16)
+        for store in first {
+            store.complete(.success(replicas.n2.answer(to: replicas.n2.submit(.store, store.payload))!))
+        }
+        for _ in 0..<16 { n1.run() }
+        let shards = n1.world.takeSent(to: ["n2"]).prefix(8).map { try? StoreRequest(decoding: $0.payload).runs[0] }
+        #expect(shards.count { $0 == 1 } == 4 && shards.count { $0 == 2 } == 4)
+    }
+
+    @Test func aReplicaWhoseStoresKeepFailingCountsAsSilent() {
+        func isStuck() -> Bool {
+            n1.node.replication.withLock { $0.peers.contains { $0.name == "n2" && $0.stuckUntil > 0 } }
+        }
+        _ = n1.submit(replicas.set([1], [1]))
+        for step in 1...40 {
+            for store in n1.world.takeSent(to: ["n2"]) { store.complete(.failure(.connectionLost)) }
+            if step == 5 { #expect(!isStuck(), "a short failure drops nobody") }
+            replicas.pass(milliseconds: 100)
+            n1.node.tick()
+            n1.run()
+        }
+        #expect(isStuck())
+    }
+
+    /// Generated stubs are a new client with each call.
+    @Test func aFloodOfClientsFillsNoMemoryAndEndsSoon() {
+        let replicas = Replicas(memoryLimitBytes: 16 << 20, members: 1)
+        let n1 = replicas.n1
+        func isTaken(from client: UInt64) -> Bool {
+            let call = CallID(client: client, number: 0, firstOpen: 0, began: n1.now)
+            return n1.submit(SetRequest(key: [1], value: [], call: call)).response != nil
+        }
+        let refused = (100..<40_000).first { !isTaken(from: $0) }
+        #expect(refused ?? 0 > 10_000)
+        #expect(isTaken(from: 0), "a write without an id")
+        for _ in 0..<3 {
+            replicas.pass(milliseconds: Housekeeping.period)
+            n1.node.tickStreams()
+        }
+        #expect(isTaken(from: 50_000))
+        #expect(n1.node.table.settings.callBytes.load(ordering: .relaxed) < 10_000)
     }
 
     /// A large entry needs a Store of its own.

@@ -26,6 +26,10 @@ final class DialedConnection {
 
     /// The precision of timeouts. Many timeouts then need few scans of the slots.
     private static let timeoutGrainMilliseconds: UInt64 = 5
+    /// An incomplete frame of this size is a large message.
+    private static let largeFrameBytes = 256 << 10
+    /// How long a large message may take after its last visible progress: the system's buffers hold some MiB of it.
+    private static let transferMilliseconds: UInt64 = 5000
     private static let maxRequests = 1 << 20
     /// The largest frame of a node that has not proved who it is.
     private static let maxGreetingBytes = 64 << 10
@@ -65,6 +69,8 @@ final class DialedConnection {
     @exclusivity(unchecked) private var input = ByteQueue()
     /// Since when an answer is due and no bytes have moved, by the monotonic clock; nil = none is due.
     @exclusivity(unchecked) private var silentSince: UInt64?
+    /// No request times out before this time, because a large message is moving.
+    @exclusivity(unchecked) private var transferEndsAt: UInt64 = 0
 
     init(to node: String, at address: Dialer.Address, token: UInt64, loop: LoopDialer) {
         self.node = node
@@ -213,7 +219,10 @@ final class DialedConnection {
         let sent = tls?.send(bytes, by: loop.workspace.output, transmit) ?? transmit(bytes)
         if sent < 0 && !ServerLoop.isTemporary(errno) { return end(Self.lost(errno)) }
         // A full socket takes more only when the node has read some.
-        if sent > 0 && interest != Epoll.readable { silentSince = Dialer.now }
+        if sent > 0 && interest != Epoll.readable {
+            silentSince = Dialer.now
+            noteTransfer()
+        }
         sentBytes += max(0, sent)
         let rest = output.count - sentBytes
         if rest == 0 {
@@ -261,6 +270,7 @@ final class DialedConnection {
             input.consume(handleFrames(input.bytes))
         }
         silentSince = pendingCount > 0 ? Dialer.now : nil
+        if input.count > Self.largeFrameBytes { noteTransfer() }
         if isRetired && pendingCount == 0 { end(Self.closed) }
         return !isEnded
     }
@@ -371,7 +381,7 @@ final class DialedConnection {
         }
         for request in waiting where request.deadline <= now { loop.fail(request, Self.notReached) }
         waiting.removeAll { $0.deadline <= now }
-        let expired = takeRequests { $0.deadline <= now }
+        let expired = takeRequests { max($0.deadline, transferEndsAt) <= now }
         for (request, _) in expired {
             loop.fail(request, RPCError(.deadlineExceeded, "no answer in time", reason: .indeterminate))
         }
@@ -383,9 +393,13 @@ final class DialedConnection {
         loop.planTimeout(at: max(nextDeadline, now + Self.timeoutGrainMilliseconds))
     }
 
+    /// A large message is on its way, and all requests wait behind it. That is progress, not silence (R8).
+    private func noteTransfer() { transferEndsAt = Dialer.now + Self.transferMilliseconds }
+
     private var nextDeadline: UInt64 {
         guard isOpen else { return waiting.reduce(connectDeadline) { min($0, $1.deadline) } }
-        return pendingCount == 0 ? .max : slots.reduce(.max) { min($0, $1.request?.deadline ?? .max) }
+        return pendingCount == 0
+            ? .max : max(transferEndsAt, slots.reduce(.max) { min($0, $1.request?.deadline ?? .max) })
     }
 
     /// Takes requests out of their slots, in the order in which they were sent.

@@ -54,13 +54,15 @@ extension NodeHandler {
     package func endPass(now: UInt64) -> Int {
         inbox.take(into: &dueShards)
         if now >= deadlineCheckAt { findHeldAnswers(now: now) }
-        while let shard = dueShards.popLast() { visit(shard, now: now) }
-        let dueAt = min(sender?.send(now: now) ?? .max, held.pointee.count > 0 ? deadlineCheckAt : .max)
-        guard dueShards.isEmpty else {
-            // These shards found no room in a Store. They go first into the next one, or busy shards could starve them.
-            while let shard = dueShards.popLast() { visit(shard, now: now) }
-            return 0
+        // A visit may add a shard.
+        var next = 0
+        while next < dueShards.count {
+            visit(dueShards[next], now: now)
+            next += 1
         }
+        dueShards.removeAll(keepingCapacity: true)
+        let dueAt = min(sender?.send(now: now) ?? .max, held.pointee.count > 0 ? deadlineCheckAt : .max)
+        if !dueShards.isEmpty { return 0 }
         return dueAt == .max ? .max : Int(dueAt - min(dueAt, now))
     }
 

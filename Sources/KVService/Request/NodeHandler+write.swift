@@ -53,6 +53,7 @@ extension NodeHandler {
         let execution = withStream(shard) { stream -> ShardStream.Execution in
             guard held.pointee.bytes(of: shard, need) < stream.settings.shareBytes else { return .refused(.overloaded) }
             if isNamedHere {
+                write.isNamedHere = true
                 let began = max(stream.settings.wall(at: context.now), stream.calls.floor &+ 1)
                 write.call = held.pointee.nameCall(of: shard, need, began: began)
             }

@@ -89,9 +89,10 @@ struct CallTable: ~Copyable {
         return call.began <= floor ? .tooOld : .new
     }
 
-    /// Whether the table can note this call without taking much more memory.
+    /// Whether the table can note this call without more memory.
     func hasRoom(for call: CallID) -> Bool {
-        slot(of: call.client).map { $0.pointee.id != 0 && $0.pointee.open.count < 1024 } ?? false
+        guard let client = slot(of: call.client), client.pointee.id != 0 else { return false }
+        return client.pointee.end - client.pointee.index(of: call.firstOpen) < max(1, client.pointee.capacity / 2)
     }
 
     /// Notes a call's result, and forgets the calls that its client has closed.

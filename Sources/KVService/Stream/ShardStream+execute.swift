@@ -15,6 +15,8 @@ struct Write {
     var isDurable = false
     /// S12: a witness has taken it, so it may be done already, and no limit refuses it.
     var isWitnessed = false
+    /// This node has given it its id.
+    var isNamedHere = false
 }
 
 /// Times for call tables, in milliseconds.
@@ -105,7 +107,7 @@ extension ShardStream {
         }
         if !hasEnoughMembers { return .notReady(shard: shard) }
         if role.isFull, write.record.kind == .live { return .replicaFull(shard: shard) }
-        let hasRoomForCall = calls.bytes < settings.shareBytes || calls.hasRoom(for: write.call)
+        let hasRoomForCall = settings.hasRoomForCalls || write.isNamedHere || calls.hasRoom(for: write.call)
         return hasRoom && hasRoomForCall ? nil : .overloaded
     }
 

@@ -1,4 +1,5 @@
 import KVCore
+import Synchronization
 
 /// What a replica remembers of earlier moments, to know what it may forget.
 struct Housekeeping {
@@ -33,11 +34,14 @@ extension ShardStream {
         tail.trim()
         guard role.isPrimary else { return }
         if let sample = housekeeping.calls {
+            // Forgetting is safe at any time. It only leaves the callers of older calls in doubt.
+            let isCrowded = settings.callBytes.load(ordering: .relaxed) > settings.maxCallBytes / 2
+            let retention = isCrowded ? Housekeeping.period : CallTimes.retention
             // While the shard hangs, its clients still wait for these calls.
-            guard context.now >= sample.at + CallTimes.retention, sample.last <= acknowledged, hasRoom else { return }
+            guard context.now >= sample.at + retention, sample.last <= acknowledged, hasRoom else { return }
             // S5. A client whose clock is ahead must not lift the floor above the calls of the others.
             let wall = settings.wall(at: context.now)
-            let floor = min(sample.newestBegan, wall - min(wall, CallTimes.retention))
+            let floor = min(sample.newestBegan, wall - min(wall, retention))
             if floor > calls.floor { append(floor: floor, context) }
         }
         housekeeping.calls =

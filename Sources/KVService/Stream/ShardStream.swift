@@ -21,6 +21,9 @@ final class StreamSettings: Sendable {
     let seed: UInt64
     /// What one shard's tail may take. Its witnessed calls, and each queue of its held answers, may take as much.
     let shareBytes: Int
+    /// What the call tables of all shards may take together, and what they take.
+    let maxCallBytes: Int
+    let callBytes = Atomic(0)
     /// The size at which a message between nodes ends, unless its only entry is larger.
     let messageBytes: Int
     /// How far the wall clock is ahead of the monotonic one, modulo 2^64.
@@ -31,9 +34,13 @@ final class StreamSettings: Sendable {
         self.log = log
         self.ablations = ablations
         self.seed = seed
-        shareBytes = max(1 << 20, (pool.limitBytes == 0 ? 1 << 30 : pool.limitBytes / 4) / shardCount)
+        let quarter = pool.limitBytes == 0 ? 1 << 30 : pool.limitBytes / 4
+        shareBytes = max(1 << 20, quarter / shardCount)
+        maxCallBytes = min(256 << 20, max(4 << 20, quarter))
         messageBytes = min(256 << 10, limits.maxPayloadBytes - 512)
     }
+
+    var hasRoomForCalls: Bool { callBytes.load(ordering: .relaxed) < maxCallBytes }
 
     /// The wall clock at a moment of the monotonic one, in milliseconds since 1970.
     func wall(at now: UInt64) -> UInt64 { now &+ wallAhead.load(ordering: .relaxed) }
@@ -70,6 +77,8 @@ struct ShardStream: ~Copyable {
     /// The entries after `commit`.
     var tail = ByteFIFO()
     var calls: CallTable
+    /// What `StreamSettings.callBytes` has of `calls`.
+    private var countedCallBytes = 0
     var witnessed = WitnessedSets()
     /// A joining replica has copied all records and calls.
     var hasAllPages = false
@@ -96,6 +105,14 @@ struct ShardStream: ~Copyable {
         calls = CallTable(seed: settings.seed)
         gate.pointee.commit.store(0, ordering: .releasing)
         gate.pointee.hasWitnessed.store(false, ordering: .releasing)
+    }
+
+    /// Tells the node what the call table takes, or that it is about to go.
+    @inline(__always)
+    mutating func countCallBytes(isEnding: Bool = false) {
+        let bytes = isEnding ? 0 : calls.bytes
+        if bytes == countedCallBytes { return }
+        settings.callBytes.add(bytes - exchange(&countedCallBytes, with: bytes), ordering: .relaxed)
     }
 
     @inline(__always)

@@ -22,12 +22,18 @@ final class StreamSender: @unchecked Sendable {
         var bytesInFlight = 0
         /// Shards that have more for this node than it can be sent now.
         var blocked: Set<Int> = []
+        /// While shards are blocked: how many runs with entries have left, and which was the last one of each shard.
+        var runCount: UInt64 = 0
+        var lastRuns: [Int: UInt64] = [:]
         /// Shards whose commit it has not been sent, and when that goes alone.
         var commits: [Int] = []
         var commitsDueAt = UInt64.max
         /// After a failure the followers at this node are asked again at `retryAt`, after a pause that grows.
         var pause: UInt64 = 0
         var retryAt: UInt64 = 0
+        /// The pauses in a row. A success counts only if it stores entries, or if nothing fails for a while.
+        var failureCount = 0
+        var failedAt: UInt64 = 0
     }
 
     private unowned(unsafe) let handler: NodeHandler
@@ -43,6 +49,8 @@ final class StreamSender: @unchecked Sendable {
     /// S3: how long a commit waits for a Store to travel with, in milliseconds. The clock counts whole ones.
     private static let commitDelay: UInt64 = 2
     private static let maxPause: UInt64 = 100
+    /// The pauses of so many failures add up to about a second.
+    private static let maxFailures = 16
     /// With more than this under way, a Store may take as long as a large value does.
     private static let bulkBytes = 1 << 20
 
@@ -87,7 +95,14 @@ final class StreamSender: @unchecked Sendable {
         }
         if stream.followers[index].sent < stream.last {
             guard maySend else { return false }
+            let before = stream.followers[index].sent
             stream.appendRun(for: index, maxBytes: room, to: &link.entries.runs)
+            if stream.followers[index].sent > before,
+                stream.followers[index].sent < stream.last || !link.lastRuns.isEmpty
+            {
+                link.runCount += 1
+                link.lastRuns[stream.shard] = link.runCount
+            }
         } else if stream.followers[index].sentCommit < stream.commit {
             link.commits.append(stream.shard)
             link.commitsDueAt = min(link.commitsDueAt, now + Self.commitDelay)
@@ -129,7 +144,10 @@ final class StreamSender: @unchecked Sendable {
             // The next completion looks at a link without a window again.
             guard links[index].entries.inFlight < Self.maxInFlight else { continue }
             dueAt = min(dueAt, links[index].commitsDueAt)
-            guard !links[index].blocked.isEmpty else { continue }
+            guard !links[index].blocked.isEmpty else {
+                if !links[index].lastRuns.isEmpty { links[index].lastRuns = [:] }
+                continue
+            }
             if wasFull || links[index].retryAt != 0 && now >= links[index].retryAt { unblock(index) }
             if now >= links[index].retryAt {
                 links[index].retryAt = 0
@@ -151,8 +169,13 @@ final class StreamSender: @unchecked Sendable {
         }
     }
 
+    /// The shard that has waited longest goes first into the next Store, so that busy shards starve no other.
     private func unblock(_ link: Int) {
-        for shard in exchange(&links[link].blocked, with: []).sorted() { handler.look(at: shard) }
+        let lastRuns = links[link].lastRuns
+        let shards = exchange(&links[link].blocked, with: []).sorted {
+            (lastRuns[$0] ?? 0, $0) < (lastRuns[$1] ?? 0, $1)
+        }
+        handler.dueShards.insert(contentsOf: shards, at: 0)
     }
 
     private func send(on link: Int, flushes: Bool, now: UInt64) {
@@ -200,17 +223,24 @@ final class StreamSender: @unchecked Sendable {
         }
         dueAt = 0
         guard hasFailed else {
-            if hasStored { links[link].pause = 0 }
+            if hasStored { (links[link].pause, links[link].failureCount) = (0, 0) }
             if !links[link].blocked.isEmpty { unblock(link) }
             return
         }
         let now = node.surroundings.now
         if now >= links[link].retryAt {
+            if now > links[link].failedAt + node.times.lease { (links[link].pause, links[link].failureCount) = (0, 0) }
+            links[link].failedAt = now
+            links[link].failureCount += 1
             links[link].retryAt = now + links[link].pause
             links[link].pause = min(Self.maxPause, 2 * links[link].pause + 2)
         }
         // R8: a replica that answers heartbeats, but takes no entries, is dropped all the same.
-        if isCurrent, case .failure(let error) = result, [.deadlineExceeded, .invalidArgument].contains(error.code) {
+        var isStuck = links[link].failureCount >= Self.maxFailures
+        if case .failure(let error) = result, [.deadlineExceeded, .invalidArgument].contains(error.code) {
+            isStuck = true
+        }
+        if isCurrent, isStuck {
             node.step(.unanswered(node: links[link].node))
         }
     }
