@@ -13,7 +13,10 @@ extension NodeHandler {
         let request = try GetShardContentsRequest(decoding: frame.payload)
         let shard = request.shard
         func refusal(_ refusal: Refusal) -> RPCError { refusal.error(method: .getShardContents, node: node) }
-        guard node.isShard(shard) else { throw refusal(.notHosted(shard: shard)) }
+        guard node.isShard(shard) else {
+            guard frame.isRouted else { throw refusal(.notHosted(shard: shard)) }
+            throw RPCError(.invalidArgument, "there is no shard \(shard); the map has 1…\(node.shardCount)")
+        }
         if request.copy != nil, !mayCall(.store, frame.connection) { throw refusal(.notPeer) }
         var (store, generation, view, isMember) = withStream(shard) {
             ($0.store, $0.generation, $0.view, $0.role.isMember)
@@ -60,12 +63,11 @@ extension NodeHandler {
     /// S6: whether this replica answers a client's page itself.
     private func mayShow(_ request: GetShardContentsRequest, isRouted: Bool, now: UInt64) -> Bool {
         guard table.hasLease(request.shard, now: now) else { return false }
+        // A routed scan stays at the primary, whichever node gets the request for its next page.
+        if isRouted && !withStream(request.shard, { $0.role.isPrimary }) { return false }
         // A witnessed Set may be done, and a scan must show all that was done before it began.
-        guard let token = PageToken(request.pageToken) else {
-            return !table.gate(request.shard).pointee.hasWitnessed.load(ordering: .acquiring)
-        }
-        // The primary goes on with a scan that it began.
-        return !isRouted || token.incarnation == node.process || withStream(request.shard) { $0.role.isPrimary }
+        return PageToken(request.pageToken) != nil
+            || !table.gate(request.shard).pointee.hasWitnessed.load(ordering: .acquiring)
     }
 
     /// The digests, or a part of the call table. The cursor of a part has its index and the number of parts.
