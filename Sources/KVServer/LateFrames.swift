@@ -13,15 +13,15 @@ final class LateFrames {
     let bytes = OutputBuffer()
     @exclusivity(unchecked) private(set) var runs: [Run] = []
 
-    /// - Parameter frames: `count` whole RESPONSEs.
-    func append(_ frames: UnsafeRawBufferPointer, count: Int, to connection: UInt64) {
+    /// - Parameter frame: one whole RESPONSE.
+    func append(_ frame: UnsafeRawBufferPointer, to connection: UInt64) {
         let start = bytes.count
-        bytes.append(frames)
+        bytes.append(frame)
         if runs.last?.connection == connection {
             runs[runs.count - 1].end = bytes.count
-            runs[runs.count - 1].count += count
+            runs[runs.count - 1].count += 1
         } else {
-            runs.append(Run(connection: connection, start: start, end: bytes.count, count: count))
+            runs.append(Run(connection: connection, start: start, end: bytes.count, count: 1))
         }
     }
 

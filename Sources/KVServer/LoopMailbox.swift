@@ -80,18 +80,14 @@ final class LoopMailbox: Sendable, LateAnswers {
         epoll.add(socket, events: interest, token: UInt64(UInt(bitPattern: connection)))
     }
 
-    func send(_ answer: LateAnswer) { add(CollectionOfOne(answer)) }
-
-    func send(contentsOf answers: [LateAnswer]) { add(answers) }
-
-    func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64) {
-        lateFrames.append(frame, count: 1, to: connection)
+    /// The loop is woken for the first of several.
+    func send(_ answer: LateAnswer) {
+        lateAnswers.withLock { $0.append(answer) }
+        if !hasLate.exchange(true, ordering: .acquiringAndReleasing) { wake() }
     }
 
-    /// The loop is woken for the first of several.
-    private func add(_ answers: some Collection<LateAnswer> & Sendable) {
-        lateAnswers.withLock { $0.append(contentsOf: answers) }
-        if !hasLate.exchange(true, ordering: .acquiringAndReleasing) { wake() }
+    func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64) {
+        lateFrames.append(frame, to: connection)
     }
 
     var hasLateAnswers: Bool { hasLate.load(ordering: .relaxed) }

@@ -7,7 +7,7 @@ extension ServerLoop {
         defer { late.removeAll() }
         if mailbox.hasLateAnswers {
             for answer in mailbox.takeLateAnswers() {
-                answer.frames.withUnsafeBytes { late.append($0, count: answer.count, to: answer.connection) }
+                answer.frames.withUnsafeBytes { late.append($0, to: answer.connection) }
             }
         }
         late.sort()

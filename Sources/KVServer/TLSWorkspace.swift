@@ -6,7 +6,7 @@ final class TLSWorkspace {
     private static let headStartNanoseconds: UInt64 = 1_000_000
     /// A step that seems longer was interrupted.
     private static let longestStepNanoseconds: UInt64 = 50_000_000
-    /// What unfinished handshakes may take at a port, however small its budget: enough for a thousand clients at once.
+    /// What unfinished handshakes may take, however small the budget: enough for a thousand clients at once.
     private static let leastHandshakeBytes = 64 << 20
     private static let warningMilliseconds: UInt64 = 60_000
 

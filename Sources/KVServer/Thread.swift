@@ -1,15 +1,15 @@
-package import CLinux
+internal import CLinux
 internal import Glibc
 
 /// A thread of the operating system, outside of Swift's pool, because it blocks.
-package enum Thread {
+enum Thread {
     private final class Body {
         let run: @Sendable () -> Void
         init(_ run: @escaping @Sendable () -> Void) { self.run = run }
     }
 
     /// Starts a thread; join it with `pthread_join`.
-    package static func start(named name: String, _ body: @escaping @Sendable () -> Void) -> pthread_t {
+    static func start(named name: String, _ body: @escaping @Sendable () -> Void) -> pthread_t {
         var thread = pthread_t()
         let argument = Unmanaged.passRetained(Body(body)).toOpaque()
         let failure = pthread_create(

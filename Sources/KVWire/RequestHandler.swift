@@ -49,37 +49,22 @@ public struct RequestFrame {
     }
 }
 
-/// Answers that were not ready when their requests' batch was over.
+/// An answer that was not ready when its request's batch was over.
 package struct LateAnswer: Sendable {
-    /// The number of the requests' connection, which may have ended meanwhile.
+    /// The number of the request's connection, which may have ended meanwhile.
     package var connection: UInt64
-    /// `count` whole RESPONSEs.
+    /// One whole RESPONSE.
     package var frames: [UInt8]
-    package var count: Int
 
-    package init(connection: UInt64, frames: [UInt8], count: Int = 1) {
+    package init(connection: UInt64, frames: [UInt8]) {
         self.connection = connection
         self.frames = frames
-        self.count = count
-    }
-
-    package init(connection: UInt64, emptyResponsesTo requestIDs: [UInt32]) {
-        let size = FrameHeader.byteCount
-        let frames = [UInt8](unsafeUninitializedCapacity: requestIDs.count * size) { buffer, count in
-            for id in requestIDs {
-                FrameHeader(type: .response, code: 0, requestID: id, auxiliary: 0, payloadLength: 0)
-                    .write(to: buffer.baseAddress! + count)
-                count += size
-            }
-        }
-        self.init(connection: connection, frames: frames, count: requestIDs.count)
     }
 }
 
 /// Takes late answers to the connections of one handler, from any thread.
 package protocol LateAnswers: Sendable {
     func send(_ answer: LateAnswer)
-    func send(contentsOf answers: [LateAnswer])
 
     /// Makes the handler's loop run a pass.
     func wake()
@@ -90,10 +75,6 @@ package protocol LateAnswers: Sendable {
 }
 
 extension LateAnswers {
-    package func send(contentsOf answers: [LateAnswer]) { for answer in answers { send(answer) } }
-
-    package func wake() {}
-
     package func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64) {
         send(LateAnswer(connection: connection, frames: Array(frame)))
     }

@@ -207,7 +207,7 @@ final class Server {
         }
         while handler.endPass(now: now) == 0 || world.isWoken.exchange(false, ordering: .relaxed) {}
         let answers = world.takeAnswers()
-        connection.owedCount -= answers.reduce(0) { $0 + $1.count }
+        connection.owedCount -= answers.count
         precondition(connection.owedCount >= 0, "what is answered later is counted")
         for answer in answers { frames += answer.frames.withUnsafeBytes(Self.frames) }
         return frames
