@@ -62,6 +62,7 @@ def valid():
         {1: ["n1", "n0"]},
     )
     yield valid_map("a minimum of members", text(shards='"1":["n1"]', more=',"minMembers":1'), 4, one, {1: ["n1"]})
+    yield valid_map("the greatest minimum of members", text(more=',"minMembers":255'), 4, one, {})
     yield valid_map("epoch 0", text(more=',"epoch":0'), 4, one, {}, epoch=0)
     yield valid_map("the greatest epoch", text(more=',"epoch":9223372036854775807'), 4, one, {}, epoch=2**63 - 1)
     yield valid_map("the most shards", text("1048576", shards='"1048576":["n1"]'), 1 << 20, one, {1 << 20: ["n1"]})
@@ -120,9 +121,18 @@ def invalid():
         yield invalid_map(
             f"epoch is {file}", text(more=f',"epoch":{file}'), ("epoch", f"expected an integer, found {found}")
         )
+    for file, fault in (
+        ("0", "0 is outside 1…255"),
+        ("256", "256 is outside 1…255"),
+        ("2.0", "expected an integer, found 2.0"),
+        ("null", "expected an integer, found null"),
+        ('"2"', "expected an integer, found a string"),
+    ):
+        yield invalid_map(f"minMembers is {file}", text(more=f',"minMembers":{file}'), ("minMembers", fault))
     for name, more in (
         ("numShards", ',"numShards":5'),
         ("epoch", ',"epoch":1,"epoch":1'),
+        ("minMembers", ',"minMembers":1,"minMembers":1'),
         ("nodes", ',"nodes":{}'),
         ("shards", ',"shards":{}'),
     ):

@@ -11,6 +11,7 @@ from .strict_json import CONTROL, Members, Number, cut, parse, quoted
 MAX_FILE_BYTES = 128 << 20
 MAX_SHARDS = 1 << 20
 MAX_NAME_BYTES = 255
+MAX_MIN_MEMBERS = 255
 _INTEGER = re.compile("-?(0|[1-9][0-9]*)")
 
 
@@ -34,9 +35,11 @@ class _Reader:
     def read(self, document: object) -> ShardMap:
         if not isinstance(document, Members):
             raise ShardMapError([f"top level: expected an object, found {_kind(document)}"])
-        top = self._fields(document, ("epoch", "numShards", "nodes", "shards"), "")
+        top = self._fields(document, ("epoch", "numShards", "minMembers", "nodes", "shards"), "")
         epoch = self._integer(top["epoch"], "epoch", 0, MAX_EPOCH) if "epoch" in top else None
         num_shards = self._integer(top.get("numShards"), "numShards", 1, MAX_SHARDS, "numShards" in top)
+        if "minMembers" in top:  # Only servers use it, but a client refuses the files that they refuse.
+            self._integer(top["minMembers"], "minMembers", 1, MAX_MIN_MEMBERS)
         names, nodes = self._nodes(top.get("nodes"), "nodes" in top)
         shards = self._shards(top.get("shards"), "shards" in top, num_shards, names)
         if self.faults or num_shards is None:
