@@ -127,7 +127,15 @@ class Cluster:
 
     def wait_ready(self) -> None:
         """Until each shard is served by all its nodes."""
-        self.command("status", "--wait-ready", 300)
+        with Process(shardkv(), "status", "--wait-ready", 300, "--shardmap", self.map) as status:
+            while status.is_running:
+                for name, node in self.nodes.items():
+                    if not node.process.is_running:
+                        code = node.process.finish()
+                        raise MeasureError(f"{name} ended with code {code}: {node.process.errors[:3000]}")
+                time.sleep(0.02)
+            if status.finish() != 0:
+                raise MeasureError(f"the cluster is not ready: {status.output}{status.errors}")
 
     def wait_settled(self) -> None:
         """Until each shard's first node is its primary, which takes some seconds longer."""
