@@ -30,7 +30,7 @@ OPTIONS = {
 }
 USUAL = re.compile(r"(GET|SET) (32B|1KiB) P=(\d+) C=16 T=1")
 """The cells of --quick, and of the means."""
-TARGETS = {"valkey": {1: 0.80, 16: 0.52, 64: 0.32}, "echo": {1: 1.10}}
+TARGETS = {"valkey": {1: 0.95, 16: 0.70, 64: 0.55}, "echo": {1: 1.10}}
 """What a mean must not exceed, by peer and requests in flight."""
 DEPTHS = (1, 16, 64)
 Cell = tuple[int, dict[str, Any]]

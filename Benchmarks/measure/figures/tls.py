@@ -31,7 +31,8 @@ OPTIONS = {
     "peers": (str, "echo redis", "echo", "of echo and redis"),
 }
 CPU = "server_cpu_us"
-TARGETS = {1: 1.25, 16: 1.20}
+DEPTHS, TARGETS = (1, 16), {("echo", 1): 1.15}
+"""ShardKV beside a peer, both with TLS, by peer and requests in flight."""
 PROTOCOLS = {"SSL 2.0": "sslv2", "SSL 3.0": "sslv3", "TLS 1.0": "tlsv1"}
 PROTOCOLS |= {f"TLS 1.{minor}": f"tlsv1_{minor}" for minor in (1, 2, 3)}
 """With their options of sslyze."""
@@ -80,14 +81,15 @@ def cpu(report: Report, options: Namespace) -> None:
             plain.fill(depth=64)
             runs[name] = partial(plain.run, seconds=options.seconds)
             runs[f"{name} TLS"] = partial(replace(plain, port=port).run, seconds=options.seconds, tls=True)
-        for depth, target in TARGETS.items():
+        for depth in DEPTHS:
             results = in_turns(options.rounds, {name: partial(run, depth=depth) for name, run in runs.items()})
             for name in servers:
                 plain, secure = results[name], results[f"{name} TLS"]
                 ratio = spread(ratios(secure, plain, CPU))
                 cells = {"plain, µs": f"{middle(plain, CPU):.2f}", "TLS, µs": f"{middle(secure, CPU):.2f}"}
-                cells["TLS / plain"] = f"{ratio}, target {target:.2f}" if name == "ShardKV" else ratio
+                cells["TLS / plain"] = ratio
                 ours = spread(ratios(results["ShardKV TLS"], secure, CPU))
+                ours += f", target {TARGETS[name, depth]:.2f}" if (name, depth) in TARGETS else ""
                 cells["ShardKV / it, both with TLS"] = "" if name == "ShardKV" else ours
                 report.row({"CPU of a Get": f"P={depth}", "server": name, **cells})
 
