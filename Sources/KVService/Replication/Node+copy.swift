@@ -120,7 +120,8 @@ struct ShardCopier: Sendable {
         since start: UInt64? = nil,
         _ completion: @escaping Completion
     ) {
-        let (now, start) = (node.surroundings.now, start ?? node.surroundings.now)
+        let now = node.surroundings.now
+        let start = start ?? now
         switch node.withStream(shard, { $0.generation == generation ? isReached($0) : nil }) {
         case nil: completion(.failure(.replicaEnded))
         case true?: completion(.success(()))
