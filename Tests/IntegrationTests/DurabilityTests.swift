@@ -10,9 +10,10 @@ extension ProcessTests {
 
         private func write(_ cluster: Cluster) async throws {
             let commands = (0..<40).map { "set key\($0) value\($0)" } + (0..<10).map { "set gone\($0) value" }
-            _ = try await cluster.shell(commands)
-            _ = try await cluster.shell((0..<10).map { "delete gone\($0)" })
-            _ = try await cluster.shell(["set short value 300", "set long value 3600000", "set key0 newest"])
+            var lines = try await cluster.shell(commands)
+            lines += try await cluster.shell((0..<10).map { "delete gone\($0)" })
+            lines += try await cluster.shell(["set short value 300", "set long value 3600000", "set key0 newest"])
+            #expect(lines == [String](repeating: "OK", count: 63))
         }
 
         private func expectAll(_ cluster: Cluster) async throws {

@@ -168,10 +168,11 @@ extension ProcessTests {
     }
 }
 
-/// Resident memory of a process.
+/// Resident memory of a process. One that has ended fails the test: it would keep within every limit.
 func residentBytes(_ process: pid_t) -> Int {
     let status = (try? String(contentsOfFile: "/proc/\(process)/status", encoding: .utf8)) ?? ""
     let line = status.split(separator: "\n").first { $0.hasPrefix("VmRSS:") } ?? ""
+    #expect(!line.isEmpty, "process \(process) has ended")
     return (Int(line.filter(\.isNumber)) ?? 0) << 10
 }
 

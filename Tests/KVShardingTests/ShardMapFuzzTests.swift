@@ -33,6 +33,7 @@ import Testing
                 accepted += 1
                 #expect(try ShardMap(json: Array(map.json().utf8)) == map)
             } catch {
+                #expect(!error.faults.isEmpty)
                 #expect(error.faults.allSatisfy { !$0.place.isEmpty && !$0.message.isEmpty })
             }
         }

@@ -287,7 +287,6 @@ struct ServerConnectionTests {
         let driver = ConnectionDriver()
         driver.feed(bytes)
         #expect(driver.isClosed)
-        #expect(!driver.isEstablished || driver.isClosed)
         let frames = try driver.frames()
         #expect(frames.map(\.type) == [.goAway])
         #expect(frames[0].error.code == .invalidArgument)

@@ -74,12 +74,15 @@ private func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8
     @Test(arguments: 0..<20 as Range<UInt64>)
     func anyLineIsTokensOrAnError(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
+        var tokenCount = 0
         for _ in 0..<500 {
             let line = QuotingTests.bytes(&random)
             guard let tokens = try? ShellTokenizer.tokens(line) else { continue }
+            tokenCount += tokens.count
             let again = Array(tokens.map(Quoting.quoted).joined(separator: [UInt8(ascii: " ")]))
             #expect(try ShellTokenizer.tokens(again) == tokens)
         }
+        #expect(tokenCount > 0)
     }
 }
 
