@@ -256,7 +256,8 @@ let package = Package(
         .testTarget(
             name: "KVServiceTests",
             dependencies: [
-                "Fuzzing", "KVCore", "KVHistory", "KVWire", "KVSecurity", "KVSharding", "KVStorage", "KVRegistry", "KVService",
+                "Fuzzing", "KVCore", "KVHistory", "KVWire", "KVSecurity", "KVSharding", "KVStorage", "KVRegistry",
+                "KVService",
                 "KVLog", "SimulatedDisk",
             ],
             swiftSettings: settings

@@ -69,8 +69,8 @@ extension ProcessTests {
             #expect(values == old.map { _ in "(nil)" } + new.map { _ in "v" })
         }
 
-        /// etcd stands still and a replica dies, so no write can complete. The writers give up and leave. Heartbeats are
-        /// the measure: the primary may send little beside them, however many writes wait.
+        /// etcd stands still and a replica dies, so no write can complete. The writers give up and leave. Heartbeats
+        /// are the measure: the primary may send little beside them, however many writes wait.
         @Test func writesThatWaitAreNotRepeated() async throws {
             let cluster = try Cluster(nodes: 3, shards: [[1, 2, 3]], hasLinks: true, starts: false)
             let etcd = try await cluster.startEtcd()
