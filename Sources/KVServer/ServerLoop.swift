@@ -294,6 +294,8 @@ struct ServerLoop: ~Copyable {
         if connection.pointee.trial != .none { trials.removeAll { $0 == connection } }
         // This pass may still have an event of the connection. Turn it into a harmless event of the alarm.
         let token = UInt64(UInt(bitPattern: connection))
+        // With ThreadSanitizer, Swift 6.3 crashes on a write through the property itself.
+        let events = events
         for index in 0..<eventCount where events[index].data.u64 == token {
             events[index].data.u64 = LoopMailbox.alarmToken
         }
