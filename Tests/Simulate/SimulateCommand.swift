@@ -74,7 +74,7 @@ struct SimulateCommand: AsyncParsableCommand {
 
     /// Random histories often need these. Tests/SimulationTests has a story for each other rule.
     private static let commonRules: [Ablation] = [
-        .membership, .holdWrite, .holdRead, .callTable, .witnessRead, .replay, .gather, .inOrder,
+        .membership, .holdWrite, .holdRead, .callTable, .witnessRead, .gather, .inOrder,
     ]
 
     /// The checker is checked: it has to notice servers that break a rule.

@@ -54,9 +54,10 @@ import Testing
         #expect(replicasAgree(story, on: "a") == (rule == nil), story.log)
     }
 
+    /// The shard goes on in its view, and both members have the same value.
     private func replicasAgree(_ story: Story, on key: String) -> Bool {
-        let cluster = story.cluster
-        return cluster.set("other", "value", on: "n2") == "done"
+        let (cluster, view) = (story.cluster, story.view)
+        return cluster.set("other", "value", on: "n2") == "done" && story.view == view
             && cluster.get(key, on: "n2") == cluster.get(key, on: "n3")
     }
 

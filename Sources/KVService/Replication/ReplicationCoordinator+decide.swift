@@ -78,7 +78,9 @@ extension ReplicationCoordinator {
             case .stays: break
             case .waits: waits = true
             case .goes(let isCertain):
-                if isCertain || !defers(to: member, since: replica.learnedAt) {
+                if isCertain
+                    || !mayBeNew(member, since: replica.learnedAt) && !defers(to: member, since: replica.learnedAt)
+                {
                     next.members.removeAll { $0 == member }
                 } else {
                     waits = true
@@ -86,9 +88,11 @@ extension ReplicationCoordinator {
             }
         }
         for joiner in view.joining where isOver(joiner) || isSilent(joiner.node) {
-            // A process that has just started may join before it has answered this node.
-            let isNew = now < min(replica.learnedAt, peers[peerIndex[joiner.node]!].askedAt) + times.silence
-            if isNew && !isOver(joiner) { waits = true } else { next.joining.removeAll { $0 == joiner } }
+            if mayBeNew(joiner, since: replica.learnedAt) {
+                waits = true
+            } else {
+                next.joining.removeAll { $0 == joiner }
+            }
         }
         if replica.mayHandOver, let members = preferredOrder(replica) { next.members = members }
         if !wanted.contains(node), canLeave(next, wanted) {
@@ -109,6 +113,11 @@ extension ReplicationCoordinator {
         // If the outcome of a proposal is unknown, propose even the same replicas, to supersede it.
         if next.hasSameReplicas(as: view) && !replica.isInDoubt { return waits ? .wait : .stay }
         return .change(next)
+    }
+
+    /// A process that has just started may join, and become a member, before it has answered this node.
+    private func mayBeNew(_ other: ShardView.Replica, since learnedAt: UInt64) -> Bool {
+        !isOver(other) && now < min(learnedAt, peers[peerIndex[other.node]!].askedAt) + times.silence
     }
 
     private func canLeave(_ view: ShardView, _ wanted: [String]) -> Bool {
