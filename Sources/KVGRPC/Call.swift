@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVServer
 internal import KVWire
 
@@ -21,7 +22,7 @@ final class Call {
     var isPost = false
     var isGRPC = false
     /// Its caller waits until then, in milliseconds of the steady clock.
-    var deadline: UInt64
+    var deadline: MonotonicTime
     /// Messages that arrived, with their prefixes.
     var input = ByteQueue()
     /// Messages that have yet to leave, with their prefixes.
@@ -42,9 +43,9 @@ final class Call {
     var wasMidway = false
     /// What its headers showed, if that allowed the call, and when that was judged.
     var token: [UInt8]?
-    var judgedAt = UInt64.max
+    var judgedAt = MonotonicTime.max
 
-    init(stream: Int32, deadline: UInt64) {
+    init(stream: Int32, deadline: MonotonicTime) {
         self.stream = stream
         self.deadline = deadline
     }

@@ -1,9 +1,10 @@
+internal import KVCore
 internal import KVServer
 internal import KVWire
 
 /// Calls become requests for the handler, and its RESPONSE frames end them.
 extension HTTP2Connection {
-    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: UInt64) -> Int {
+    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime) -> Int {
         var count = 0
         while count < requests.count && count < ready.count && outputBytes < limits.outputBytes {
             let call = ready[count]
@@ -48,14 +49,14 @@ extension HTTP2Connection {
     }
 
     /// Nil = the call is not for the handler.
-    private func request(of call: Call, now: UInt64) -> RequestFrame? {
+    private func request(of call: Call, now: MonotonicTime) -> RequestFrame? {
         guard case .store(let method) = call.endpoint, call.ending == nil, call.deadline > now,
             !call.isNextMessageCompressed, let message = call.onlyMessage
         else { return nil }
         var request = RequestFrame(
             method: method,
             requestID: UInt32(bitPattern: call.stream),
-            timeoutMilliseconds: UInt32(clamping: call.deadline - now),
+            timeoutMilliseconds: UInt32(clamping: call.deadline.milliseconds(since: now)),
             payload: message,
             connection: number
         )

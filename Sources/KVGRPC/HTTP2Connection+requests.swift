@@ -1,5 +1,6 @@
 internal import CNghttp2
 internal import Glibc
+internal import KVCore
 internal import KVServer
 internal import KVWire
 
@@ -79,8 +80,8 @@ extension HTTP2Connection {
     }
 
     /// Judges a call again that is executed long after its headers came: its token may be revoked by now.
-    func judgeAgain(_ call: Call, now: UInt64) {
-        guard callGuard != nil, now > call.judgedAt, now - call.judgedAt > Self.verdictMilliseconds else { return }
+    func judgeAgain(_ call: Call, now: MonotonicTime) {
+        guard callGuard != nil, now.milliseconds(since: call.judgedAt) > Self.verdictMilliseconds else { return }
         call.judgedAt = now
         if let endpoint = call.endpoint, let refusal = refusal(of: endpoint, call.token) { fail(call, refusal) }
     }

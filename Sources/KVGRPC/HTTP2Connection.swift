@@ -55,8 +55,8 @@ final class HTTP2Connection: PortSession {
     var certificateNames: [String] = []
     /// What that call shows.
     var token: [UInt8]?
-    /// When the last bytes arrived, in milliseconds of the steady clock; 0 = none have.
-    private(set) var now: UInt64 = 0
+    /// When the last bytes arrived, or `.zero` if none have.
+    private(set) var now = MonotonicTime.zero
     /// The bytes of messages transferred since the last check for slow calls.
     var movedBytes = 0
     var isServing = true
@@ -84,7 +84,7 @@ final class HTTP2Connection: PortSession {
 
     func noteMissingTLS() { needsTLS = true }
 
-    func receive(_ bytes: UnsafeRawBufferPointer, now: UInt64) {
+    func receive(_ bytes: UnsafeRawBufferPointer, now: MonotonicTime) {
         self.now = now
         let start = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
         // Headers that are only a little too large end their call, and not the connection.
@@ -98,7 +98,7 @@ final class HTTP2Connection: PortSession {
     }
 
     func write(to output: OutputBuffer, limit: Int) -> Bool {
-        if now == 0 { return false }
+        if now == .zero { return false }
         while output.count < limit {
             var frame: UnsafePointer<UInt8>?
             let count = nghttp2_session_mem_send(session, &frame)
@@ -120,7 +120,7 @@ final class HTTP2Connection: PortSession {
 
     /// Ends a call with pending bytes if none were transferred since the last check. On a slow connection, also ends a
     /// call that had pending bytes at the last check too.
-    func endStalledCalls(now: UInt64) -> UInt64 {
+    func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
         let isSlow = exchange(&movedBytes, with: 0) < limits.leastMovedBytes
         for call in calls.values {
             let isMidway = !call.isRequestComplete || !call.output.isEmpty
@@ -130,7 +130,8 @@ final class HTTP2Connection: PortSession {
             (call.hasMoved, call.wasMidway) = (false, isMidway)
         }
         // Align the checks of all connections, with most of a period before the next one.
-        return ((now + limits.stallMilliseconds * 3 / 4) / limits.stallMilliseconds + 1) * limits.stallMilliseconds
+        let period = limits.stallMilliseconds
+        return MonotonicTime(milliseconds: ((now.milliseconds + period * 3 / 4) / period + 1) * period)
     }
 
     func reset(_ call: Call, _ code: nghttp2_error_code) {

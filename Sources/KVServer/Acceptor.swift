@@ -1,5 +1,6 @@
 internal import CLinux
 internal import Glibc
+internal import KVCore
 internal import KVWire
 internal import Logging
 internal import Synchronization
@@ -11,10 +12,10 @@ struct Acceptor {
     private var nextLoop = 0
     private var lastNumber: UInt64 = 0
     /// When accepting resumes after a shortage of files or memory, on the monotonic clock. Nil = it is not paused.
-    private(set) var resumesAt: UInt64?
+    private(set) var resumesAt: LoopTime?
 
     /// No further warning about the shortage is logged before this time.
-    private var nextWarning: UInt64 = 0
+    private var nextWarning = LoopTime.zero
 
     /// How many connections it takes at once, before the loop looks at those that it has.
     static let burst = 64
@@ -71,20 +72,20 @@ struct Acceptor {
     }
 
     /// Pauses accepting, because a failing `accept` would make the loop spin. Returns whether the pause is new.
-    mutating func pause(at now: UInt64, on epoll: Epoll) -> Bool {
+    mutating func pause(at now: LoopTime, on epoll: Epoll) -> Bool {
         for listener in listeners { epoll.remove(listener.socket) }
         resumesAt = now + Self.pauseMilliseconds
         return isWorthWarning(at: now)
     }
 
     /// Limits the rate of warnings.
-    mutating func isWorthWarning(at now: UInt64) -> Bool {
+    mutating func isWorthWarning(at now: LoopTime) -> Bool {
         if now < nextWarning { return false }
         nextWarning = now + Self.warningMilliseconds
         return true
     }
 
-    mutating func resumeIfDue(at now: UInt64, on epoll: Epoll) {
+    mutating func resumeIfDue(at now: LoopTime, on epoll: Epoll) {
         guard let due = resumesAt, due <= now else { return }
         resumesAt = nil
         open(on: epoll)

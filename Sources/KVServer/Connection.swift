@@ -38,13 +38,13 @@ struct Connection: ~Copyable {
     /// The session has more to write, or more requests.
     var hasSessionWork = false
     /// When the session looks for slow calls, on the monotonic clock.
-    var nextStallCheck: UInt64 = 0
+    var nextStallCheck = LoopTime.zero
     /// What is booked for the libraries of a session that stays anonymous.
     var anonymousBytes = 0
     /// It is in its handshake, or has not shown the token that the server wants.
     var isAnonymous = true
     /// By the monotonic clock.
-    var acceptedAt: UInt64 = 0
+    var acceptedAt = LoopTime.zero
     var protocolState: ServerConnection
     var phase = Phase.open
     /// What arrived and is not handled yet: an incomplete frame, or whole ones that wait for `output` to drain.
@@ -52,7 +52,7 @@ struct Connection: ~Copyable {
     /// How many bytes the incomplete frame at the start of `input` needs in all; 0 = whole frames wait.
     var bytesNeeded = 0
     /// The time of the last read, in the loop's busy time.
-    var readAt: UInt64 = 0
+    var readAt = BusyTime.zero
     var output = ByteQueue()
     /// `input` begins with a request that is not short, or one is answered in part.
     var awaitsTurn = false
@@ -71,8 +71,8 @@ struct Connection: ~Copyable {
     var knowsDraining = false
     /// The epoll events that it is registered for.
     var interest: UInt32
-    /// When it is closed unless something happens before, on the monotonic clock; 0 = never.
-    var deadline: UInt64
+    /// When it is closed unless something happens before; `.zero` = never.
+    var deadline: LoopTime
     /// Its place in its loop's list.
     var index = 0
     /// Its share of the memory budget of all connections.
@@ -81,11 +81,11 @@ struct Connection: ~Copyable {
     var isSpared = false
     /// The bytes transferred since the deadline was set, and the time of the last transfer, on the monotonic clock.
     var movedBytes = 0
-    var movedAt: UInt64 = 0
+    var movedAt = LoopTime.zero
     /// The state of a connection in a reserved slot, until it has shown that it may stay.
     var trial = Trial.none
 
-    init(socket: Int32, number: UInt64, limits: Limits, interest: UInt32, deadline: UInt64) {
+    init(socket: Int32, number: UInt64, limits: Limits, interest: UInt32, deadline: LoopTime) {
         self.socket = socket
         protocolState = ServerConnection(limits: limits, number: number)
         self.interest = interest
@@ -95,7 +95,7 @@ struct Connection: ~Copyable {
     /// The usual state between two requests: no buffered bytes, no pending answers, and no deadline.
     var isAtRest: Bool {
         input.capacity | output.capacity | chargedBytes == 0
-            && deadline == 0 && interest == Epoll.readable && phase == .open
+            && deadline == .zero && interest == Epoll.readable && phase == .open
     }
 
     /// The memory that counts against the budget. A small incomplete frame is free, so small requests always get
@@ -120,7 +120,7 @@ struct Connection: ~Copyable {
         number: UInt64,
         limits: Limits,
         interest: UInt32,
-        deadline: UInt64
+        deadline: LoopTime
     ) -> Pointer {
         let connection = Pointer.allocate(capacity: 1)
         connection.initialize(

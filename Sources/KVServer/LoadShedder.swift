@@ -1,3 +1,5 @@
+import KVCore
+
 /// Decides which requests to shed, by how long they have waited. It does no I/O. Times are in milliseconds of a
 /// monotonic clock.
 ///
@@ -14,20 +16,20 @@ struct LoadShedder {
 
     /// The longest wait in a standing queue. 0 = nothing is shed.
     let maxWaitMilliseconds: UInt64
-    private var lateSince: UInt64 = 0
-    private var lateAt: UInt64 = 0
+    private var lateSince = BusyTime.zero
+    private var lateAt = BusyTime.zero
 
     init(maxWaitMilliseconds: UInt64) { self.maxWaitMilliseconds = maxWaitMilliseconds }
 
     /// Called before requests are answered.
     /// - Parameter waited: how long they have waited.
     /// - Returns: a limit. Requests with a timeout up to this value are shed.
-    mutating func refusedTimeout(waited: UInt64, now: UInt64) -> UInt32 {
+    mutating func refusedTimeout(waited: UInt64, now: BusyTime) -> UInt32 {
         guard maxWaitMilliseconds > 0 else { return 0 }
         guard waited >= Self.targetMilliseconds else { return UInt32(waited) }
-        if now - lateAt >= Self.intervalMilliseconds { lateSince = now }
+        if now.milliseconds(since: lateAt) >= Self.intervalMilliseconds { lateSince = now }
         lateAt = now
-        guard now - lateSince >= Self.intervalMilliseconds else { return UInt32(clamping: waited) }
+        guard now.milliseconds(since: lateSince) >= Self.intervalMilliseconds else { return UInt32(clamping: waited) }
         return waited >= maxWaitMilliseconds ? .max : UInt32(clamping: waited * Self.patienceShare)
     }
 }

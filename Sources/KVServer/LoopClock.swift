@@ -1,34 +1,44 @@
 internal import Glibc
+internal import KVCore
+
+/// A reading of the clock for a loop's timers. Unlike `MonotonicTime`, it stands still while the machine sleeps.
+struct LoopTime: Instant {
+    let milliseconds: UInt64
+
+    /// Reads the exact clock. The coarse one stands still for several milliseconds, and slices of maintenance are one
+    /// millisecond apart.
+    static var now: LoopTime { LoopTime(milliseconds: SteadyClock.read(CLOCK_MONOTONIC)) }
+}
+
+/// A reading of a clock that stands still while its loop is idle and connections wait. So the time that a connection
+/// waits for a slow client does not count as load.
+struct BusyTime: Instant {
+    let milliseconds: UInt64
+}
 
 /// The clocks of a loop.
 struct LoopClock {
-    /// The start of the pass, in milliseconds of the monotonic clock. Timers use it.
-    private(set) var monotonic: UInt64 = 0
-    /// The total time in which the loop was idle while some connections were waiting.
+    /// When the pass began.
+    private(set) var passStart = LoopTime.now
+    /// For how many milliseconds the loop was idle while connections waited.
     private var idle: UInt64 = 0
     private let steady = SteadyClock()
 
-    init() { beginPass() }
+    mutating func beginPass() { passStart = .now }
 
-    /// Not the coarse clock, which stands still for several milliseconds: slices of maintenance are a millisecond
-    /// apart.
-    mutating func beginPass() { monotonic = Self.milliseconds(CLOCK_MONOTONIC) }
-
-    /// As `beginPass()`, where connections wait.
+    /// Begins a pass after a wait that does not count as busy.
     /// - Parameter busy: `busyNow` when the last pass ended.
-    mutating func beginPass(after busy: UInt64) {
+    mutating func beginPass(after busy: BusyTime) {
         beginPass()
-        idle = monotonic - busy
+        idle = passStart.milliseconds - busy.milliseconds
     }
 
-    /// The loop's busy time at the start of the pass, in milliseconds. It leaves out idle time, so a client that reads
-    /// slowly does not make the loop look overloaded.
-    var busy: UInt64 { monotonic - idle }
-    /// `busy` at this moment.
-    var busyNow: UInt64 { Self.milliseconds(CLOCK_MONOTONIC) - idle }
+    /// The busy time when the pass began.
+    var busy: BusyTime { busy(at: passStart) }
+    var busyNow: BusyTime { busy(at: .now) }
 
-    /// The steady clock at this moment.
-    var now: UInt64 { steady.milliseconds }
+    /// The server's monotonic clock at this moment.
+    var now: MonotonicTime { steady.now }
 
-    private static func milliseconds(_ clock: clockid_t) -> UInt64 { SteadyClock.read(clock) }
+    private func busy(at time: LoopTime) -> BusyTime { BusyTime(milliseconds: time.milliseconds - idle) }
 }

@@ -1,3 +1,4 @@
+package import KVCore
 package import KVWire
 
 /// A protocol other than ShardKV's own. It only translates: the loop does the accepting, TLS, limits, shedding and
@@ -15,12 +16,12 @@ package protocol Port: Sendable {
 /// the steady clock, in milliseconds.
 package protocol PortSession: AnyObject {
     /// Takes all bytes that have arrived.
-    func receive(_ bytes: UnsafeRawBufferPointer, now: UInt64)
+    func receive(_ bytes: UnsafeRawBufferPointer, now: MonotonicTime)
 
     /// Shows the next requests for the handler, and answers those before them that need no handler. It shows none
     /// while it holds many answers that the client does not take.
     /// - Returns: how many are in `requests`. They hold until the next call of any other function.
-    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: UInt64) -> Int
+    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime) -> Int
     /// The handler has taken the first of these requests.
     func removeRequests(_ count: Int)
     /// Takes whole RESPONSE frames. Their callers may have left.
@@ -50,7 +51,7 @@ package protocol PortSession: AnyObject {
     func setServing(_ isServing: Bool)
     /// Ends calls whose bytes move too slowly.
     /// - Returns: when it wants to look again.
-    func endStalledCalls(now: UInt64) -> UInt64
+    func endStalledCalls(now: MonotonicTime) -> MonotonicTime
     /// Takes no more calls, and tells the client to make them elsewhere. Those under way go on.
     func beginDraining()
     /// Tells the client that the connection ends at once.

@@ -1,5 +1,6 @@
 internal import CLinux
 internal import Glibc
+internal import KVCore
 internal import KVWire
 internal import Logging
 internal import Synchronization
@@ -14,7 +15,7 @@ extension ServerLoop {
             switch acceptor?.accept(at: index) {
             case nil, .nobodyWaits: return
             case .exhausted(let failure):
-                let isNews = acceptor!.pause(at: clock.monotonic, on: mailbox.epoll)
+                let isNews = acceptor!.pause(at: clock.passStart, on: mailbox.epoll)
                 nextDeadlineCheck = min(nextDeadlineCheck, acceptor!.resumesAt ?? .max)
                 if isNews {
                     let reason = String(cString: strerror(failure))
@@ -31,7 +32,7 @@ extension ServerLoop {
         if count < unreservedConnections {
             return welcome(socket, of: listener, to: acceptor!.pickLoop())
         }
-        if acceptor!.isWorthWarning(at: clock.monotonic) {
+        if acceptor!.isWorthWarning(at: clock.passStart) {
             let limits = "limit \(limit), of which \(limit - unreservedConnections) are reserved"
             logger.warning("clients are turned away: \(count) connections (\(limits)); raise --max-connections")
         }
@@ -58,10 +59,10 @@ extension ServerLoop {
             number: acceptor!.makeNumber(),
             limits: configuration.limits,
             interest: Epoll.readable,
-            deadline: clock.monotonic + patience
+            deadline: clock.passStart + patience
         )
         connection.pointee.trial = trial
-        connection.pointee.acceptedAt = clock.monotonic
+        connection.pointee.acceptedAt = clock.passStart
         connection.pointee.tls = listener.makeTLS()
         connection.pointee.port = listener.port
         loop.handOver(connection)
@@ -111,7 +112,9 @@ extension ServerLoop {
     mutating func endTrial(_ connection: Connection.Pointer) {
         connection.pointee.trial = .none
         // A connection that ends, or leaves its answers unread, keeps its deadline.
-        if connection.pointee.phase == .open && connection.pointee.output.isEmpty { connection.pointee.deadline = 0 }
+        if connection.pointee.phase == .open && connection.pointee.output.isEmpty {
+            connection.pointee.deadline = .zero
+        }
         trials.removeAll { $0 == connection }
     }
 
@@ -121,7 +124,7 @@ extension ServerLoop {
             .resourceExhausted,
             "too many connections: \(count) (limit \(maxConnections))",
             reason: .overloaded,
-            serverTimeMilliseconds: clock.now
+            serverTimeMilliseconds: clock.now.milliseconds
         )
     }
 

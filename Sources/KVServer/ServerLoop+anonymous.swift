@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVSecurity
 internal import KVWire
 internal import Synchronization
@@ -38,9 +39,9 @@ extension ServerLoop {
             connection.pointee.session?.reviewAccess()
             guard lacksToken(connection, handler) else { continue }
             connection.pointee.isAnonymous = true
-            connection.pointee.acceptedAt = clock.monotonic
+            connection.pointee.acceptedAt = clock.passStart
             gauges.anonymousCount.add(1, ordering: .relaxed)
-            planDeadlineCheck(at: clock.monotonic + configuration.trialMilliseconds)
+            planDeadlineCheck(at: clock.passStart + configuration.trialMilliseconds)
         }
     }
 
@@ -57,17 +58,17 @@ extension ServerLoop {
     mutating func hasOverstayed(_ connection: Connection.Pointer) -> Bool {
         let isCrowded = gauges.connectionCount.load(ordering: .relaxed) >= unreservedConnections
         let (short, long) = (configuration.trialMilliseconds, configuration.prefaceTimeoutMilliseconds)
-        let waited = clock.monotonic - min(clock.monotonic, connection.pointee.acceptedAt)
+        let waited = clock.passStart.milliseconds(since: connection.pointee.acceptedAt)
         if isCrowded && waited >= short { return true }
         guard waited >= long else {
-            planDeadlineCheck(at: min(clock.monotonic + short, connection.pointee.acceptedAt + long))
+            planDeadlineCheck(at: min(clock.passStart + short, connection.pointee.acceptedAt + long))
             return false
         }
         // A health check needs no token, and a session's client shows its token only with a call. So it may stay
         // while there is memory for it.
         guard connection.pointee.session?.isEstablished == true else { return true }
         connection.pointee.anonymousBytes = Self.libraryBytes
-        planDeadlineCheck(at: clock.monotonic + short)
+        planDeadlineCheck(at: clock.passStart + short)
         return !chargeMemory(of: connection)
     }
 }

@@ -1,5 +1,6 @@
 internal import CLinux
 internal import Glibc
+internal import KVCore
 internal import KVWire
 
 extension ServerLoop {
@@ -125,13 +126,13 @@ extension ServerLoop {
 
     /// Of the requests read at `readAt`, those with a timeout up to the returned value are shed. It reads the monotonic
     /// clock only if they may have waited, in this pass or since an earlier one.
-    mutating func refusedTimeout(readAt: UInt64, now: UInt64) -> UInt32 {
-        if firstReadAt == 0 { firstReadAt = now }
+    mutating func refusedTimeout(readAt: BusyTime, now: MonotonicTime) -> UInt32 {
+        if firstReadAt == .zero { firstReadAt = now }
         if now == firstReadAt && readAt == clock.busy { return 0 }
         // The clock counts whole milliseconds, so a difference of one may mean almost no time.
-        isOverdue = now &- firstReadAt >= (mailbox.hasLateAnswers ? 1 : 2)
+        isOverdue = now.milliseconds(since: firstReadAt) >= (mailbox.hasLateAnswers ? 1 : 2)
         let busy = clock.busyNow
-        return queue.refusedTimeout(waited: busy - readAt, now: busy)
+        return queue.refusedTimeout(waited: busy.milliseconds(since: readAt), now: busy)
     }
 
     mutating func finish(_ connection: Connection.Pointer, _ progress: ServerConnection.Progress) {
@@ -161,7 +162,7 @@ extension ServerLoop {
             connection.pointee.phase = .lingering
             connection.pointee.input.clear()
             _ = chargeMemory(of: connection)
-            expect(connection, by: clock.monotonic + configuration.lingerMilliseconds)
+            expect(connection, by: clock.passStart + configuration.lingerMilliseconds)
         }
         let awaitsTurn = connection.pointee.awaitsTurn && !hasUnsent && connection.pointee.phase == .open
         if awaitsTurn { turns.append(connection) } else { turns.remove(connection) }
@@ -182,9 +183,9 @@ extension ServerLoop {
         if hasUnsent {
             // Set when bytes move.
         } else if connection.pointee.hasEnded {
-            expect(connection, by: clock.monotonic + configuration.sendTimeoutMilliseconds)
+            expect(connection, by: clock.passStart + configuration.sendTimeoutMilliseconds)
         } else if connection.pointee.input.isEmpty || awaitsTurn || isPaused {
-            connection.pointee.deadline = 0
+            connection.pointee.deadline = .zero
         } else {
             let isStuckSending = connection.pointee.hasWaitingFrames
             let patience =
@@ -211,7 +212,7 @@ extension ServerLoop {
                 }
                 sent = 0
             }
-            connection.pointee.deadline = 0
+            connection.pointee.deadline = .zero
             extend(connection, for: 0, patience: configuration.sendTimeoutMilliseconds)
         }
         connection.pointee.output.append(from: output, skipping: sent)
@@ -245,18 +246,18 @@ extension ServerLoop {
     /// What is left of the input is another frame, with a deadline of its own.
     func beginFrame(_ connection: Connection.Pointer) {
         if connection.pointee.protocolState.isEstablished && connection.pointee.trial == .none {
-            connection.pointee.deadline = 0
+            connection.pointee.deadline = .zero
         }
     }
 
     /// Extends a connection's deadline if it has transferred enough bytes since the deadline was set.
     private mutating func extend(_ connection: Connection.Pointer, for byteCount: Int, patience: UInt64) {
-        if byteCount > 0 || connection.pointee.deadline == 0 { connection.pointee.movedAt = clock.monotonic }
+        if byteCount > 0 || connection.pointee.deadline == .zero { connection.pointee.movedAt = clock.passStart }
         connection.pointee.movedBytes += byteCount
         let least = configuration.leastBytesPerSecond * Int(patience) / 1000
-        if connection.pointee.deadline > 0 && connection.pointee.movedBytes < max(1, least) { return }
+        if connection.pointee.deadline > .zero && connection.pointee.movedBytes < max(1, least) { return }
         connection.pointee.movedBytes = 0
-        expect(connection, by: clock.monotonic + patience)
+        expect(connection, by: clock.passStart + patience)
     }
 
     static func isTemporary(_ failure: Int32) -> Bool { failure == EAGAIN || failure == EINTR }

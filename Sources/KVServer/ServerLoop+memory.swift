@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVWire
 internal import Synchronization
 
@@ -18,7 +19,7 @@ extension ServerLoop {
 
     /// Ends the connections that hold most until the others fit.
     private mutating func makeRoom(for connection: Connection.Pointer) -> Bool {
-        connection.pointee.movedAt = clock.monotonic
+        connection.pointee.movedAt = clock.passStart
         while isOverBudget, let heaviest = heaviest(beside: connection), 2 * weight(heaviest) >= weight(connection) {
             endForMemory(heaviest)
         }
@@ -56,7 +57,7 @@ extension ServerLoop {
     /// The bytes held, times the milliseconds without a transfer. An active connection counts as briefly idle.
     /// Anonymous clients are closed first, and other nodes last.
     private func weight(_ connection: Connection.Pointer) -> Int {
-        let pause = clock.monotonic - min(clock.monotonic, connection.pointee.movedAt)
+        let pause = clock.passStart.milliseconds(since: connection.pointee.movedAt)
         let weight = connection.pointee.chargedBytes * Int(100 + min(pause, 100_000))
         return connection.pointee.isAnonymous ? weight << 16 : connection.pointee.isOfNode ? weight >> 4 : weight
     }
@@ -87,7 +88,7 @@ extension ServerLoop {
         dropSession(of: connection)
         _ = chargeMemory(of: connection)
         var error = error
-        error.serverTimeMilliseconds = clock.now
+        error.serverTimeMilliseconds = clock.now.milliseconds
         if let session {
             session.abort()
             _ = session.write(to: output, limit: configuration.outputLimitBytes)
@@ -110,7 +111,7 @@ extension ServerLoop {
             .unavailable,
             "the server is shutting down",
             reason: .draining,
-            serverTimeMilliseconds: clock.now
+            serverTimeMilliseconds: clock.now.milliseconds
         )
         ServerConnection.goAway(error, to: output)
         guard sendOutput(connection) else { return }

@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVSecurity
 internal import KVWire
 internal import Synchronization
@@ -96,7 +97,7 @@ extension ServerLoop {
         }
         guard chargeMemory(of: connection) else { return endForMemory(connection) }
         if session.isEstablished && connection.pointee.trial == .none && connection.pointee.output.isEmpty {
-            connection.pointee.deadline = 0
+            connection.pointee.deadline = .zero
         }
         settle(connection)
     }
@@ -111,8 +112,8 @@ extension ServerLoop {
     /// Lets a session end its slow calls.
     mutating func endStalledCalls(of connection: Connection.Pointer, _ session: any PortSession) {
         let now = clock.now
-        let pause = session.endStalledCalls(now: now) - now
-        connection.pointee.nextStallCheck = clock.monotonic + pause
+        let pause = session.endStalledCalls(now: now).milliseconds(since: now)
+        connection.pointee.nextStallCheck = clock.passStart + pause
         planDeadlineCheck(at: connection.pointee.nextStallCheck)
         finish(connection, session)
     }

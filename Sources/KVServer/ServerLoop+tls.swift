@@ -1,5 +1,6 @@
 internal import CLinux
 internal import Glibc
+internal import KVCore
 internal import KVSecurity
 internal import KVWire
 internal import Logging
@@ -82,7 +83,7 @@ extension ServerLoop {
     }
 
     private func warn(of error: TLSError, _ connection: Connection.Pointer) {
-        guard workspace.isWorthWarning(error, at: clock.monotonic) else { return }
+        guard workspace.isWorthWarning(error, at: clock.passStart) else { return }
         let peer = BoundAddress(ofPeer: connection.pointee.socket)?.description ?? "a client"
         logger.warning("no TLS with \(peer): \(error)")
     }
@@ -92,7 +93,7 @@ extension ServerLoop {
         let error = RPCError(
             .invalidArgument,
             "the server speaks TLS at this port: connect with the CA of its certificate (--tls-ca)",
-            serverTimeMilliseconds: clock.now
+            serverTimeMilliseconds: clock.now.milliseconds
         )
         let answer = OutputBuffer(capacity: 512)
         ServerConnection.goAway(error, to: answer)

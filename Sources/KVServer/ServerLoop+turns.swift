@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVWire
 
 /// Requests that are not short take turns between two passes. A turn is one step, and one more for every few events of
@@ -40,7 +41,7 @@ extension ServerLoop {
     /// Begins with the request at the start of the input.
     private func begin(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> (any LongAnswer)? {
         // If the request has waited longer than its timeout, its caller has given up.
-        let waited = clock.busyNow - connection.pointee.readAt
+        let waited = clock.busyNow.milliseconds(since: connection.pointee.readAt)
         connection.pointee.protocolState.refusedTimeout = UInt32(clamping: waited)
         let begun = connection.pointee.protocolState.begin(
             connection.pointee.input.bytes,
@@ -52,7 +53,7 @@ extension ServerLoop {
         connection.pointee.isOfNode = handler.isMember(connection: connection.pointee.protocolState.number)
         if begun.method == .getStatus, connection.pointee.trial != .none {
             connection.pointee.trial = .guest
-            connection.pointee.deadline = 0
+            connection.pointee.deadline = .zero
         }
         return begun.rest
     }

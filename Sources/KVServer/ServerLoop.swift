@@ -36,9 +36,9 @@ struct ServerLoop: ~Copyable {
     var connectionsByNumber: [UInt64: Connection.Pointer] = [:]
     /// Closed connections that the handler has not been told about yet.
     private var ended: [UInt64] = []
-    var nextDeadlineCheck = UInt64.max
-    /// When the pass read its first requests, in milliseconds since 1970; 0 = it has not yet.
-    var firstReadAt: UInt64 = 0
+    var nextDeadlineCheck = LoopTime.max
+    /// When the pass read its first requests; `.zero` = it has not yet.
+    var firstReadAt = MonotonicTime.zero
     /// The pass has lasted for more than a millisecond, or less while late answers wait for its end. It ends, and
     /// another one takes the events that are left.
     var isOverdue = false
@@ -47,7 +47,7 @@ struct ServerLoop: ~Copyable {
     private let events = UnsafeMutableBufferPointer<epoll_event>.allocate(capacity: 256)
     private(set) var eventCount = 0
     /// When this pass's events arrived, in the loop's busy time.
-    private(set) var eventsCameAt: UInt64 = 0
+    private(set) var eventsCameAt = BusyTime.zero
     var queue: LoadShedder
     /// How many connections wait for their clients to read, or for their turn.
     var waitingCount = 0
@@ -110,7 +110,7 @@ struct ServerLoop: ~Copyable {
 
     /// Runs until the server stops.
     mutating func run(handler: some RequestHandler) {
-        var nextMaintenance: UInt64 = 0
+        var nextMaintenance = LoopTime.zero
         var pause = 0
         var nextEvent = 0
         var accessRevision = handler.accessRevision
@@ -130,7 +130,7 @@ struct ServerLoop: ~Copyable {
             } else {
                 clock.beginPass()
             }
-            firstReadAt = 0
+            firstReadAt = .zero
             isOverdue = false
             if mailbox.hasHandovers { takeHandovers() }
             if gauges.isStopping.load(ordering: .acquiring) { return closeAll() }
@@ -153,14 +153,14 @@ struct ServerLoop: ~Copyable {
             if !isDraining, gauges.isDraining.load(ordering: .acquiring) { beginDraining() }
             if isDraining { drain() }
             if !ended.isEmpty { tellEnded(handler) }
-            if clock.monotonic >= nextMaintenance {
+            if clock.passStart >= nextMaintenance {
                 // Under load, run maintenance at most once a millisecond. An idle loop runs it without a pause.
                 nextMaintenance =
-                    clock.monotonic + UInt64(max(eventCount > 0 ? 1 : 0, handler.maintain(now: clock.now)))
+                    clock.passStart + UInt64(max(eventCount > 0 ? 1 : 0, handler.maintain(now: clock.now)))
                 pause = endPass(handler)
                 if exchange(&accessRevision, with: handler.accessRevision) != accessRevision { findRevoked(handler) }
             }
-            if clock.monotonic >= nextDeadlineCheck { checkDeadlines(handler) }
+            if clock.passStart >= nextDeadlineCheck { checkDeadlines(handler) }
         }
     }
 
@@ -169,7 +169,7 @@ struct ServerLoop: ~Copyable {
     /// - Returns: in how many milliseconds at the latest the handler wants the next pass.
     @inline(__always)
     private mutating func endPass(_ handler: some RequestHandler) -> Int {
-        dialer.completeFailed(now: clock.monotonic)
+        dialer.completeFailed(now: clock.passStart)
         mailbox.wantsPass = false
         let pause = handler.endPass(now: clock.now)
         dialer.flush()
@@ -189,10 +189,10 @@ struct ServerLoop: ~Copyable {
         }
     }
 
-    private func waitMilliseconds(_ nextMaintenance: UInt64) -> Int {
+    private func waitMilliseconds(_ nextMaintenance: LoopTime) -> Int {
         if !turns.isEmpty || mailbox.wantsPass { return 0 }
         let next = min(nextMaintenance, nextDeadlineCheck, dialer.nextPass)
-        return next <= clock.monotonic ? 0 : Int(min(next - clock.monotonic, Self.longestWaitMilliseconds))
+        return Int(min(next.milliseconds(since: clock.passStart), Self.longestWaitMilliseconds))
     }
 
     private mutating func takeHandovers() {
@@ -210,7 +210,7 @@ struct ServerLoop: ~Copyable {
             let session = port.makeSession(connection: number, callGuard: callGuard, configuration: configuration)
             session.setServing(isServing)
             connection.pointee.session = session
-            planDeadlineCheck(at: clock.monotonic)
+            planDeadlineCheck(at: clock.passStart)
         }
         // Only after this pass's events: it may end a connection that has one.
         owesGoAway = owesGoAway || isDraining && !arrived.isEmpty
@@ -250,7 +250,7 @@ struct ServerLoop: ~Copyable {
     }
 
     private mutating func checkDeadlines(_ handler: some RequestHandler) {
-        acceptor?.resumeIfDue(at: clock.monotonic, on: mailbox.epoll)
+        acceptor?.resumeIfDue(at: clock.passStart, on: mailbox.epoll)
         nextDeadlineCheck = acceptor?.resumesAt ?? .max
         forEachConnection { loop, connection in loop.checkDeadline(of: connection, handler) }
     }
@@ -260,26 +260,26 @@ struct ServerLoop: ~Copyable {
             return close(connection)
         }
         let deadline = connection.pointee.deadline
-        if deadline != 0 && deadline <= clock.monotonic {
+        if deadline != .zero && deadline <= clock.passStart {
             let isMidway = !connection.pointee.input.isEmpty || !connection.pointee.output.isEmpty
             if isMidway { gauges.endedForRate.add(1, ordering: .relaxed) }
             return close(connection)
         }
         expect(connection, by: deadline)
         guard let session = connection.pointee.session else { return }
-        if connection.pointee.nextStallCheck <= clock.monotonic { return endStalledCalls(of: connection, session) }
+        if connection.pointee.nextStallCheck <= clock.passStart { return endStalledCalls(of: connection, session) }
         planDeadlineCheck(at: connection.pointee.nextStallCheck)
     }
 
-    /// Sets the time at which `connection` is closed, on the monotonic clock. 0 = never.
-    mutating func expect(_ connection: Connection.Pointer, by deadline: UInt64) {
+    /// Sets the time at which `connection` is closed. `.zero` = never.
+    mutating func expect(_ connection: Connection.Pointer, by deadline: LoopTime) {
         connection.pointee.deadline = deadline
-        if deadline != 0 { planDeadlineCheck(at: deadline) }
+        if deadline != .zero { planDeadlineCheck(at: deadline) }
     }
 
-    mutating func planDeadlineCheck(at deadline: UInt64) {
+    mutating func planDeadlineCheck(at deadline: LoopTime) {
         if deadline >= nextDeadlineCheck { return }
-        nextDeadlineCheck = max(deadline, clock.monotonic + Self.deadlineCheckMilliseconds)
+        nextDeadlineCheck = max(deadline, clock.passStart + Self.deadlineCheckMilliseconds)
     }
 
     /// Ends a connection at once and frees it.

@@ -1,4 +1,5 @@
 internal import Glibc
+package import KVCore
 
 /// The clock for a server's deadlines, leases and ages.
 ///
@@ -10,13 +11,13 @@ package struct SteadyClock: Sendable {
 
     package init() {}
 
-    package var milliseconds: UInt64 { start &+ Self.read(CLOCK_BOOTTIME) }
+    package var now: MonotonicTime { MonotonicTime(milliseconds: start &+ Self.read(CLOCK_BOOTTIME)) }
 
     /// The wall clock, in milliseconds since 1970.
-    package static var wallMilliseconds: UInt64 { read(CLOCK_REALTIME) }
+    package static var wall: WallTime { WallTime(milliseconds: read(CLOCK_REALTIME)) }
 
     /// Nanoseconds since an arbitrary start, to measure durations.
-    package static var nanoseconds: UInt64 { nanoseconds(of: CLOCK_MONOTONIC) }
+    package static var stopwatch: StopwatchTime { StopwatchTime(nanoseconds: nanoseconds(of: CLOCK_MONOTONIC)) }
 
     /// The CPU time of the calling thread.
     package static var workNanoseconds: UInt64 { nanoseconds(of: CLOCK_THREAD_CPUTIME_ID) }

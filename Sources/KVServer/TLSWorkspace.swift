@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVSecurity
 
 /// What all encrypted connections of a loop share: buffers, and the time and the memory for handshakes.
@@ -14,15 +15,15 @@ final class TLSWorkspace {
     let input = UnsafeMutableRawBufferPointer.allocate(byteCount: TLSLayer.maxReadBytes, alignment: 64)
     /// Where it is written.
     let output = CipherBuffer()
-    /// When the last step of a handshake began, and when the next one may, in nanoseconds of the steady clock.
-    private var stepBegan: UInt64 = 0
-    private var nextStep: UInt64 = 0
+    /// When the last step of a handshake began, and when the next one may.
+    private var stepBegan = StopwatchTime.zero
+    private var nextStep = StopwatchTime.zero
     private let maxHandshakeBytes: Int
     /// The memory of unfinished handshakes, by their connections, and its sum.
     private var handshakes: [UInt64: Int] = [:]
     private var handshakeBytes = 0
     /// When each kind of failure may be logged again.
-    private var warnings: [TLSError: UInt64] = [:]
+    private var warnings: [TLSError: LoopTime] = [:]
 
     /// - Parameter budgetBytes: what the connections of all loops may hold. Handshakes may take a quarter as much.
     init(budgetBytes: Int, loopCount: Int) {
@@ -33,9 +34,9 @@ final class TLSWorkspace {
 
     /// Whether there is time for a step of a handshake. Handshakes take two thirds of the loop's time at most. They are
     /// timed, not counted, because some key exchanges take twenty times as long as others.
-    func mayStep(_ connection: UInt64, at now: UInt64 = SteadyClock.nanoseconds) -> Bool {
+    func mayStep(_ connection: UInt64, at now: StopwatchTime = SteadyClock.stopwatch) -> Bool {
         stepBegan = now
-        return now + (handshakes[connection] == nil ? 0 : Self.headStartNanoseconds) >= nextStep
+        return now.later(byNanoseconds: handshakes[connection] == nil ? 0 : Self.headStartNanoseconds) >= nextStep
     }
 
     /// Books a step of a handshake.
@@ -54,8 +55,9 @@ final class TLSWorkspace {
     }
 
     /// Books the time of a step, and forgets its handshake.
-    func endStep(of connection: UInt64, at now: UInt64 = SteadyClock.nanoseconds) {
-        nextStep = max(nextStep, stepBegan) + min(now - stepBegan, Self.longestStepNanoseconds) * 3 / 2
+    func endStep(of connection: UInt64, at now: StopwatchTime = SteadyClock.stopwatch) {
+        let duration = min(now.nanoseconds(since: stepBegan), Self.longestStepNanoseconds)
+        nextStep = max(nextStep, stepBegan).later(byNanoseconds: duration * 3 / 2)
         endHandshake(of: connection)
     }
 
@@ -65,7 +67,7 @@ final class TLSWorkspace {
     }
 
     /// Once a minute for each kind of failure.
-    func isWorthWarning(_ error: TLSError, at now: UInt64) -> Bool {
+    func isWorthWarning(_ error: TLSError, at now: LoopTime) -> Bool {
         if let next = warnings[error], now < next { return false }
         warnings[error] = now + Self.warningMilliseconds
         return true

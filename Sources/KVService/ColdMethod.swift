@@ -6,7 +6,7 @@ struct ColdMethod: Sendable {
     /// Appends one RESPONSE frame to the output, sends one later, returns what writes it in steps, or throws the error
     /// to answer.
     typealias Answer =
-        @Sendable (NodeHandler, RequestFrame, _ now: UInt64, OutputBuffer) throws(RPCError) -> (any LongAnswer)?
+        @Sendable (NodeHandler, RequestFrame, _ now: MonotonicTime, OutputBuffer) throws(RPCError) -> (any LongAnswer)?
 
     /// What a request may hold, so that decoding one does not take long.
     enum Size {
@@ -27,7 +27,7 @@ struct ColdMethod: Sendable {
     func answer(
         _ handler: NodeHandler,
         _ request: RequestFrame,
-        now: UInt64,
+        now: MonotonicTime,
         _ output: OutputBuffer
     ) throws(RPCError) -> (any LongAnswer)? {
         try Self.check(request, size, handler.node.limits)
@@ -95,7 +95,7 @@ struct ColdMethod: Sendable {
 
     private static func unary<Request: RequestMessage>(
         _ size: Size = .small,
-        _ body: @escaping @Sendable (NodeHandler, Request, _ now: UInt64) throws(RPCError) -> Request.Response
+        _ body: @escaping @Sendable (NodeHandler, Request, _ now: MonotonicTime) throws(RPCError) -> Request.Response
     ) -> ColdMethod {
         ColdMethod(size) { (handler, frame, now, output) throws(RPCError) in
             let response = try body(handler, Request(decoding: frame.payload), now)

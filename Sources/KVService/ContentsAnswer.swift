@@ -51,7 +51,7 @@ final class ContentsAnswer: LongAnswer {
 
     private var isOfDisk: Bool { request.copy?.part == .disk }
 
-    func step(now: UInt64, output: OutputBuffer) -> Bool {
+    func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
         if start == nil {
             start = output.count
             handler.frames.beginFrame(in: output)
@@ -76,10 +76,10 @@ final class ContentsAnswer: LongAnswer {
     }
 
     /// The records that one step may look at.
-    private func scan(from position: ScanCursor, now: UInt64) throws(RPCError) -> GetShardContentsResponse {
+    private func scan(from position: ScanCursor, now: MonotonicTime) throws(RPCError) -> GetShardContentsResponse {
         var part = GetShardContentsResponse()
         let buckets = request.copy.flatMap { $0.buckets.isEmpty ? nil : BucketSet(bits: $0.buckets) }
-        let clock = isOfDisk ? handler.node.surroundings.wall : now
+        let wall = isOfDisk ? handler.node.surroundings.wall : nil
         let budget = request.copy == nil ? NodeHandler.stepBudget : 16 * NodeHandler.stepBudget
         let isThere = handler.withStores {
             guard isStillThere else { return false }
@@ -92,7 +92,7 @@ final class ContentsAnswer: LongAnswer {
                 } else if record.kind != .live || record.isExpired(at: now) {
                     return false
                 }
-                part.values.append(ShardValue(record, now: clock))
+                part.values.append(wall.map { ShardValue(record, now: $0) } ?? ShardValue(record, now: now))
                 bytesLeft -= record.key.count + record.value.count
                 return true
             }
@@ -118,11 +118,13 @@ final class ContentsAnswer: LongAnswer {
         (isRetry, start, cursor, bytesLeft, stepsLeft) = (true, nil, first, 1, 4)
     }
 
-    private func finish(now: UInt64, _ output: OutputBuffer) throws(RPCError) {
+    private func finish(now: MonotonicTime, _ output: OutputBuffer) throws(RPCError) {
         guard isStillThere else { throw handler.stale(request.shard) }
         let token = cursor.map { PageToken(incarnation: handler.node.process, store: generation, cursor: $0) }
         var end = GetShardContentsResponse(nextPageToken: token?.bytes ?? [])
-        if request.copy != nil { (end.horizon, end.wallMilliseconds) = (store.horizon, handler.node.surroundings.wall) }
+        if request.copy != nil {
+            (end.horizon, end.wallMilliseconds) = (store.horizon, handler.node.surroundings.wall.milliseconds)
+        }
         end.append(to: output)
         handler.frames.endFrame(frame.requestID, from: start!, in: output)
         if isOfDisk { return }
@@ -133,11 +135,15 @@ final class ContentsAnswer: LongAnswer {
 extension ShardValue {
     /// A copy of a record in memory.
     /// - Parameter now: by the clock of its deadline.
-    init(_ record: RecordView, now: UInt64) {
+    /// - Parameter now: by the clock of the record's deadline. That is the wall clock for a record from the disk.
+    init(_ record: RecordView, now: some Instant) {
         self.init(
             key: Array(record.key),
             value: Array(record.value),
-            ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: now),
+            ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(
+                deadline: record.expiresAt,
+                now: now.milliseconds
+            ),
             version: record.version,
             kind: record.kind
         )

@@ -14,7 +14,7 @@ final class Forwarder: Sendable {
         let shard: Int
         let address: ReplyAddress
         /// When it stops waiting, by the monotonic clock.
-        let deadline: UInt64
+        let deadline: MonotonicTime
         let connection: ConnectionLiveness?
         /// The size of the request, and of its answer if that is known.
         let bytes: Int
@@ -124,13 +124,13 @@ final class Forwarder: Sendable {
     }
 
     private func beginCall(of shard: Int, after refusal: RPCError? = nil) -> CallID {
-        let now = surroundings.wall
+        let wall = surroundings.wall.milliseconds
         return series.withLock { series in
             if let refusal {
                 let (time, floor) = (refusal.serverTimeMilliseconds, refusal.callFloorMilliseconds)
-                series[shard, default: CallSeries()].adjust(serverTime: time, floor: floor, now: now)
+                series[shard, default: CallSeries()].adjust(serverTime: time, floor: floor, now: wall)
             }
-            return series[shard, default: CallSeries()].begin(client: client, now: now)
+            return series[shard, default: CallSeries()].begin(client: client, now: wall)
         }
     }
 
@@ -158,7 +158,7 @@ final class Forwarder: Sendable {
         let allowed = times.silence + UInt64(caller.bytes / Self.bytesPerMillisecond)
         let timeout = min(
             Request.method == .getShardContents ? times.bulk : allowed,
-            caller.deadline &- surroundings.now
+            caller.deadline.milliseconds(since: surroundings.now)
         )
         surroundings.send(request, to: primary.node, timeoutMilliseconds: UInt32(clamping: max(1, timeout))) { [next] in
             completion($0, next)

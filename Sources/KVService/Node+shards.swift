@@ -45,7 +45,7 @@ extension Node {
 
     /// Ends the replica of a shard. `NodeHandler.maintain` frees its records in slices.
     func drop(_ shard: Int) {
-        table.gate(shard).pointee.readsUntil.store(0, ordering: .relaxed)
+        table.gate(shard).pointee.readsUntil.store(.zero, ordering: .relaxed)
         guard let store = replace(shard, with: nil) else { return }
         // A read that found the store before notices under its stripe's lock that the table has changed.
         store.fence()
@@ -84,7 +84,7 @@ extension Node {
     /// Runs the timers of the streams.
     func tickStreams() {
         let context = context
-        table.settings.wallAhead.store(surroundings.wall &- context.now, ordering: .relaxed)
+        table.settings.clockOffset.set(wall: surroundings.wall, at: context.now)
         let keepsHouse = context.now >= housekeepingAt.load(ordering: .relaxed)
         if keepsHouse { housekeepingAt.store(context.now + Housekeeping.period, ordering: .relaxed) }
         for shard in 1...shardCount where table.store(shard) != nil {

@@ -1,3 +1,4 @@
+package import KVCore
 import KVSharding
 import KVStorage
 package import KVWire
@@ -5,15 +6,14 @@ import Synchronization
 
 extension Node {
     /// The status without the shards' digests.
-    /// - Parameter now: the steady clock.
-    package func status(now: UInt64) -> GetStatusResponse {
+    package func status(now: MonotonicTime) -> GetStatusResponse {
         var status = statusWithoutShards(now: now)
         status.shards = (1...shardCount).compactMap { self.status(of: $0, now: now) }
         for index in status.shards.indices { withStores { measure(&status.shards[index]) } }
         return status
     }
 
-    func statusWithoutShards(now: UInt64) -> GetStatusResponse {
+    func statusWithoutShards(now: MonotonicTime) -> GetStatusResponse {
         let condition = condition.withLock { $0 }
         let (epoch, problems, notices) = replication.withLock { ($0.epoch, $0.problems, $0.notices) }
         var status = GetStatusResponse(
@@ -21,7 +21,7 @@ extension Node {
             serverVersion: serverVersion,
             mapEpoch: epoch,
             shardCount: shardCount,
-            uptimeMilliseconds: now - min(now, startedAt),
+            uptimeMilliseconds: now.milliseconds(since: startedAt),
             memoryBytes: UInt64(pool.allocatedBytes),
             memoryLimitBytes: UInt64(pool.limitBytes),
             mapError: condition.mapError,
@@ -49,7 +49,7 @@ extension Node {
     }
 
     /// Without the digest and what `measure` adds; nil = this node has nothing to do with the shard.
-    func status(of shard: Int, now: UInt64) -> ShardStatus? {
+    func status(of shard: Int, now: MonotonicTime) -> ShardStatus? {
         let copy = condition.withLock { $0.copies[shard] }
         return replication.withLock { coordinator in
             let replica = coordinator.replicas[shard - 1]
@@ -65,7 +65,7 @@ extension Node {
                 status.copiedKeys = UInt64(copy.keys)
                 status.copiedBytes = UInt64(copy.bytes)
                 status.source = copy.source
-                status.copyElapsedMilliseconds = now - min(now, copy.startedAt)
+                status.copyElapsedMilliseconds = now.milliseconds(since: copy.startedAt)
             }
             return status
         }

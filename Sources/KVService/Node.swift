@@ -22,7 +22,7 @@ package final class Node: Sendable {
     package let serverVersion: String
     /// Where the views are kept, for the status.
     package let registry: String
-    let startedAt: UInt64
+    let startedAt: MonotonicTime
     let times: ReplicationTimes
     let ablations: Ablations
     let copyOptions: CopyOptions
@@ -48,7 +48,7 @@ package final class Node: Sendable {
     let inboxes = LoopInboxes()
     let pacer: Mutex<CopyPacer>
     /// When the streams next forget what is old.
-    let housekeepingAt = Atomic<UInt64>(0)
+    let housekeepingAt = Atomic(MonotonicTime.zero)
     private let meters = Mutex<[RequestMeter]>([])
     /// The map that was last given to a client, and its epoch.
     let mapJSON = Mutex<(epoch: UInt64, text: [UInt8])>((0, []))
@@ -147,7 +147,7 @@ package final class Node: Sendable {
             shardCount: cluster.shardCount,
             limits: limits
         )
-        settings.wallAhead.store(surroundings.wall &- startedAt, ordering: .relaxed)
+        settings.clockOffset.set(wall: surroundings.wall, at: startedAt)
         table = ShardTable(shardCount: cluster.shardCount, settings: settings)
     }
 
@@ -160,7 +160,7 @@ package final class Node: Sendable {
 
     /// For one thread.
     func makeMeter() -> RequestMeter {
-        let meter = RequestMeter { [surroundings] in surroundings.nanoseconds }
+        let meter = RequestMeter { [surroundings] in surroundings.stopwatch }
         meters.withLock { $0.append(meter) }
         return meter
     }

@@ -9,7 +9,8 @@ extension NodeHandler {
     static let stepBudget = 4000
 
     /// - Returns: what writes the page; nil = the answer is in `output`, or comes later.
-    func contents(_ frame: RequestFrame, now: UInt64, _ output: OutputBuffer) throws(RPCError) -> ContentsAnswer? {
+    func contents(_ frame: RequestFrame, now: MonotonicTime, _ output: OutputBuffer) throws(RPCError) -> ContentsAnswer?
+    {
         let request = try GetShardContentsRequest(decoding: frame.payload)
         let shard = request.shard
         func refusal(_ refusal: Refusal) -> RPCError { refusal.error(method: .getShardContents, node: node) }
@@ -61,7 +62,7 @@ extension NodeHandler {
     }
 
     /// S6: whether this replica answers a client's page itself.
-    private func mayShow(_ request: GetShardContentsRequest, isRouted: Bool, now: UInt64) -> Bool {
+    private func mayShow(_ request: GetShardContentsRequest, isRouted: Bool, now: MonotonicTime) -> Bool {
         guard table.hasLease(request.shard, now: now) else { return false }
         // A routed scan stays at the primary, whichever node gets the request for its next page.
         if isRouted && !withStream(request.shard, { $0.role.isPrimary }) { return false }
@@ -76,11 +77,11 @@ extension NodeHandler {
         _ frame: RequestFrame,
         cursor: ScanCursor,
         generation: UInt64,
-        now: UInt64,
+        now: MonotonicTime,
         _ output: OutputBuffer
     ) {
         var response = GetShardContentsResponse()
-        response.wallMilliseconds = node.surroundings.wall
+        response.wallMilliseconds = node.surroundings.wall.milliseconds
         let last = withStream(request.shard) { stream in
             if request.copy?.part == .digests {
                 response.digests = stream.store?.allDigests ?? []
@@ -110,7 +111,7 @@ extension NodeHandler {
         of shard: Int,
         _ generation: UInt64,
         until version: Version,
-        now: UInt64
+        now: MonotonicTime
     ) {
         let mayLeave = withStream(shard) {
             $0.generation == generation && (version <= $0.commit || !$0.keeps(.holdPage))

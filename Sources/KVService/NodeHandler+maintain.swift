@@ -1,4 +1,4 @@
-import KVCore
+package import KVCore
 import KVStorage
 import KVWire
 
@@ -9,7 +9,7 @@ extension NodeHandler {
     /// The keys that one slice ends.
     private static let maxExpiredBytes = 1 << 20
 
-    package func maintain(now: UInt64) -> Int {
+    package func maintain(now: MonotonicTime) -> Int {
         let isReleased = node.reclamation.release(budget: Self.releaseBudget)
         if now >= trimAt {
             held.pointee.trim()
@@ -21,8 +21,8 @@ extension NodeHandler {
         return isReleased ? pause : min(pause, 1)
     }
 
-    private func sweepIfDue(now: UInt64) -> Int {
-        if now < sweepDueAt { return Int(sweepDueAt - now) }
+    private func sweepIfDue(now: MonotonicTime) -> Int {
+        if now < sweepDueAt { return Int(sweepDueAt.milliseconds(since: now)) }
         let (loopCount, retention) = (node.inboxes.loopCount, node.tombstoneRetention(now: now))
         let pause = withStores {
             sweeper.sweep(shardCount: node.shardCount, now: now, planning: index == 0 ? pool : nil) {
@@ -37,13 +37,13 @@ extension NodeHandler {
         return pause
     }
 
-    private func sweep(_ shard: Int, retention: UInt64, lag: UInt64, budget: Int, now: UInt64) -> SweepResult? {
+    private func sweep(_ shard: Int, retention: UInt64, lag: UInt64, budget: Int, now: MonotonicTime) -> SweepResult? {
         let (store, removable, mayExpire) = withStream(shard) {
             ($0.store, $0.removableTombstones, $0.role.isPrimary && $0.hasRoom)
         }
         var (keys, bytes) = ([[UInt8]](), 0)
         let result = store?.sweep(
-            now: now,
+            now: now.milliseconds,
             tombstoneRetentionMilliseconds: retention,
             removable: removable,
             patienceMilliseconds: lag,

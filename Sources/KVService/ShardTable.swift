@@ -18,7 +18,7 @@ struct ReadGate: ~Copyable {
     /// sequentially consistent.
     let store = Atomic<UInt>(0)
     /// The end of the lease, by the monotonic clock (R7).
-    let readsUntil = Atomic<UInt64>(0)
+    let readsUntil = Atomic(MonotonicTime.zero)
     let commit = Atomic<UInt64>(0)
     /// The replica witnesses a Set of some key.
     let hasWitnessed = Atomic(false)
@@ -34,7 +34,7 @@ struct ShardTable: @unchecked Sendable {
     }
 
     /// The end of the lease of a replica that has no others.
-    static let alone = UInt64.max
+    static let alone = MonotonicTime.max
 
     let shardCount: Int
     let settings: StreamSettings
@@ -75,7 +75,9 @@ struct ShardTable: @unchecked Sendable {
     }
 
     @inline(__always)
-    func hasLease(_ shard: Int, now: UInt64) -> Bool { now < gate(shard).pointee.readsUntil.load(ordering: .relaxed) }
+    func hasLease(_ shard: Int, now: MonotonicTime) -> Bool {
+        now < gate(shard).pointee.readsUntil.load(ordering: .relaxed)
+    }
 
     /// Runs `body` under the shard's lock.
     /// - Returns: its result, and the event loops that the caller has to tell to look at the shard.

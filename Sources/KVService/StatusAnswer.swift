@@ -1,3 +1,4 @@
+import KVCore
 import KVStorage
 import KVWire
 
@@ -18,7 +19,7 @@ final class StatusAnswer: LongAnswer {
         self.requestID = requestID
     }
 
-    func step(now: UInt64, output: OutputBuffer) -> Bool {
+    func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
         let node = handler.node
         guard let start else {
             start = output.count

@@ -1,3 +1,4 @@
+package import KVCore
 package import KVRegistry
 package import KVWire
 
@@ -5,14 +6,14 @@ package import KVWire
 ///
 /// Completions are called once, on any thread, perhaps before the call returns.
 package protocol Surroundings: Sendable {
-    /// The steady clock: milliseconds, never set.
-    var now: UInt64 { get }
-    /// A steady clock for how long things take, in nanoseconds.
-    var nanoseconds: UInt64 { get }
+    /// The monotonic clock.
+    var now: MonotonicTime { get }
+    /// A steady clock for how long things take.
+    var stopwatch: StopwatchTime { get }
     /// The CPU time of the calling thread, in nanoseconds.
     var workNanoseconds: UInt64 { get }
     /// The wall clock, in milliseconds since 1970.
-    var wall: UInt64 { get }
+    var wall: WallTime { get }
 
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void)
 
@@ -36,6 +37,6 @@ package protocol Surroundings: Sendable {
 }
 
 extension Surroundings {
-    package var nanoseconds: UInt64 { now * 1_000_000 }
-    package var workNanoseconds: UInt64 { nanoseconds }
+    package var stopwatch: StopwatchTime { StopwatchTime(nanoseconds: now.milliseconds * 1_000_000) }
+    package var workNanoseconds: UInt64 { now.milliseconds * 1_000_000 }
 }

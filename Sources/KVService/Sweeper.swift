@@ -1,3 +1,4 @@
+import KVCore
 import KVStorage
 
 /// One thread's position and pace in the repeated passes over the stores that remove expired records.
@@ -10,7 +11,7 @@ struct Sweeper {
     private var shard = 1
     private var slices = 0
     private var slicesOfLastPass = 1
-    private var passStartedAt: UInt64 = 0
+    private var passStartedAt = MonotonicTime.zero
     /// The last slice found many records that were due.
     private var hasBacklog = false
 
@@ -34,7 +35,7 @@ struct Sweeper {
     ///   - slice: sweeps a shard, as `ShardStore.sweep` does; nil where this thread has nothing to do.
     mutating func sweep(
         shardCount: Int,
-        now: UInt64,
+        now: MonotonicTime,
         planning pool: MemoryPool?,
         slice: (_ shard: Int, _ lag: UInt64, _ budget: Int) -> SweepResult?
     ) -> Int {
@@ -43,7 +44,7 @@ struct Sweeper {
             pool?.planCompaction()
         }
         slices += 1
-        let elapsed = Int(clamping: now - min(now, passStartedAt))
+        let elapsed = Int(clamping: now.milliseconds(since: passStartedAt))
         var cost = 0
         var changes = 0
         let lag = hasBacklog ? 0 : Self.maxExpiryLag

@@ -1,7 +1,9 @@
+package import KVCore
+
 /// Learns how late answers turn out.
 package protocol ReplyObserver: Sendable {
     /// - Parameter start: as the request's address has it.
-    func replied(to method: Method, code: StatusCode, since start: UInt64)
+    func replied(to method: Method, code: StatusCode, since start: StopwatchTime)
 }
 
 /// Where the answer to a request goes that is not ready when its batch is over.
@@ -10,7 +12,7 @@ package struct ReplyAddress: Sendable {
     private let connection: UInt64
     private let requestID: UInt32
     /// The observer of the answer, the request's method, and its start time.
-    package var observer: (observer: any ReplyObserver, method: Method, start: UInt64)?
+    package var observer: (observer: any ReplyObserver, method: Method, start: StopwatchTime)?
 
     package init(answers: any LateAnswers, connection: UInt64, requestID: UInt32) {
         self.answers = answers

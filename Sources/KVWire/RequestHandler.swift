@@ -1,3 +1,5 @@
+package import KVCore
+
 /// One request as it came off the wire. `payload` points into the connection's input and holds for the call.
 public struct RequestFrame {
     package var method: Method
@@ -89,7 +91,7 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// The loop has handled all events of this pass, and all answers of other nodes. It now writes the late answers
     /// and the requests to other nodes, and then waits.
     /// - Returns: in how many milliseconds at the latest the handler wants the next pass; 0 = at once.
-    func endPass(now: UInt64) -> Int
+    func endPass(now: MonotonicTime) -> Int
 
     /// Answers `requests` in order, each with one RESPONSE frame appended to `output` unless its answer comes later,
     /// and returns how many: at least one; fewer than all when `output` holds `outputLimit` bytes or more, or the
@@ -97,7 +99,7 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// - Parameter now: milliseconds since 1970.
     func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         outputLimit: Int,
         output: OutputBuffer
     ) -> Int
@@ -111,19 +113,19 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
 
     /// Begins to answer a request that may take long. The payload holds for the call.
     /// - Returns: what writes the RESPONSE; nil = it is in `output`, or `lateCount` has risen and it comes late.
-    func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)?
+    func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)?
 
     /// Answers `requests` in order, each of which came alone on a connection of its own. `answered` is called behind
     /// each with its index and its `lateBytes`, and takes its RESPONSE frame out of `output`.
     func handleEach(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         output: OutputBuffer,
         answered: (_ index: Int, _ lateBytes: Int) -> Void
     )
 
     /// What a new connection is told.
-    func hello(connection: UInt64, now: UInt64) -> Hello
+    func hello(connection: UInt64, now: MonotonicTime) -> Hello
 
     /// The other side of a connection has proved a certificate with these DNS names.
     func identified(connection: UInt64, names: [String])
@@ -142,21 +144,21 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// Does one short slice (well under a millisecond) of the thread's background work; returns in how many
     /// milliseconds it wants to be called again (0 = as soon as the thread has nothing else to do, or a millisecond
     /// passed).
-    func maintain(now: UInt64) -> Int
+    func maintain(now: MonotonicTime) -> Int
 }
 
 /// An answer that is written in steps of a fraction of a millisecond. Between two steps its thread serves others.
 package protocol LongAnswer: AnyObject {
     /// Appends a part of the RESPONSE to `output`, which holds the earlier ones. True = that was the last part.
     /// If `output` is empty then, `lateCount` has risen and the answer comes late.
-    func step(now: UInt64, output: OutputBuffer) -> Bool
+    func step(now: MonotonicTime, output: OutputBuffer) -> Bool
 }
 
 extension RequestHandler {
     package var lateCount: Int { 0 }
     package var lateBytes: Int { 0 }
     package func beginPass() {}
-    package func endPass(now: UInt64) -> Int { .max }
+    package func endPass(now: MonotonicTime) -> Int { .max }
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }
     package func isAnonymous(connection: UInt64) -> Bool { false }
@@ -164,7 +166,7 @@ extension RequestHandler {
     package func makeCallGuard() -> (any CallGuard)? { nil }
     package func ended(connection: UInt64) {}
 
-    package func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {
+    package func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
         _ = withUnsafePointer(to: request) {
             handle(UnsafeBufferPointer(start: $0, count: 1), now: now, outputLimit: .max, output: output)
         }
@@ -173,7 +175,7 @@ extension RequestHandler {
 
     package func handleEach(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         output: OutputBuffer,
         answered: (_ index: Int, _ lateBytes: Int) -> Void
     ) {

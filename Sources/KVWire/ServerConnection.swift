@@ -73,7 +73,7 @@ package struct ServerConnection: ~Copyable {
     package mutating func receive(
         _ input: UnsafeRawBufferPointer,
         handler: some RequestHandler,
-        now: UInt64,
+        now: MonotonicTime,
         requestLimit: Int = .max,
         outputLimit: Int,
         output: OutputBuffer
@@ -145,7 +145,7 @@ package struct ServerConnection: ~Copyable {
     package func begin(
         _ input: UnsafeRawBufferPointer,
         handler: some RequestHandler,
-        now: UInt64,
+        now: MonotonicTime,
         output: OutputBuffer
     ) -> Begun {
         guard case .frame(let header, let payload) = FrameParser.next(input, maxPayloadBytes: maxPayloadBytes) else {
@@ -190,7 +190,7 @@ package struct ServerConnection: ~Copyable {
     private mutating func handleFrames(
         _ input: UnsafeRawBufferPointer,
         handler: some RequestHandler,
-        now: UInt64,
+        now: MonotonicTime,
         requestsLeft: inout Int,
         outputLimit: Int,
         output: OutputBuffer
@@ -294,7 +294,7 @@ package struct ServerConnection: ~Copyable {
 
     /// Handles a frame that is not a request, or is too large, by its header alone. Returns false if the connection
     /// ends.
-    private mutating func handleHeader(_ header: FrameHeader, now: UInt64, output: OutputBuffer) -> Bool {
+    private mutating func handleHeader(_ header: FrameHeader, now: MonotonicTime, output: OutputBuffer) -> Bool {
         if header.payloadLength > Self.longestSkip {
             refuse("a frame of \(header.payloadLength) bytes", now: now, output: output)
             return false
@@ -307,7 +307,7 @@ package struct ServerConnection: ~Copyable {
                 header.payloadLength > limitBytes
                 ? RPCError(.resourceExhausted, "request too large: \(size) (limit \(limitBytes))", reason: .tooLarge)
                 : RPCError(.unauthenticated, "\(name) of \(size) needs a token, and the client has sent no valid one")
-            error.serverTimeMilliseconds = now
+            error.serverTimeMilliseconds = now.milliseconds
             ResponseFrames().error(header.requestID, error, to: output)
         case .ping where header.flags & FrameFlags.acknowledgement == 0:
             let bytes = output.reserve(FrameHeader.byteCount)
@@ -322,9 +322,9 @@ package struct ServerConnection: ~Copyable {
         return true
     }
 
-    private mutating func refuse(_ message: String, now: UInt64, output: OutputBuffer) {
+    private mutating func refuse(_ message: String, now: MonotonicTime, output: OutputBuffer) {
         phase = .closed
-        Self.goAway(RPCError(.invalidArgument, message, serverTimeMilliseconds: now), to: output)
+        Self.goAway(RPCError(.invalidArgument, message, serverTimeMilliseconds: now.milliseconds), to: output)
     }
 
     private static func append(_ type: FrameType, _ message: some Message, to output: OutputBuffer) {

@@ -1,6 +1,7 @@
 import CLinux
 import Dispatch
 import Glibc
+import KVCore
 import KVLog
 import KVService
 import KVStorage
@@ -32,7 +33,7 @@ struct DataDirectory: Sendable {
         do throws(LogError) {
             let disk = try disk(path)
             let recovery = try Recovery(disk: disk, identity: LogIdentity(cluster: cluster, node: node))
-            let found = try FoundRecords(recovery, pool: pool, shardCount: shardCount, now: SteadyClock().milliseconds)
+            let found = try FoundRecords(recovery, pool: pool, shardCount: shardCount, now: SteadyClock().now)
             let report = recovery.report
             let count = report.files.reduce(0) { $0 + $1.records }
             logger.info("read \(count) records from \(path)")
@@ -46,13 +47,15 @@ struct DataDirectory: Sendable {
     }
 
     private static func start(_ recovery: Recovery) throws(LogError) -> RecordLog {
-        do throws(DiskError) { return try recovery.start(now: SteadyClock().milliseconds) } catch { throw .disk(error) }
+        do throws(DiskError) { return try recovery.start(now: SteadyClock().now.milliseconds) } catch {
+            throw .disk(error)
+        }
     }
 
     /// Notes whose records the directory has from now on.
     /// - Returns: why that can't be written; nil = it is.
     func begin(incarnation: UInt64) -> String? {
-        log.begin(incarnation: incarnation, now: SteadyClock().milliseconds)
+        log.begin(incarnation: incarnation, now: SteadyClock().now)
             ? nil : log.state.reason ?? "the disk fails"
     }
 

@@ -83,7 +83,7 @@ package final class NodeServer: Service {
     }
 
     private static func firstLook(_ file: inout ShardMapFile) -> (ShardMap?, String?) {
-        switch file.poll(now: SteadyClock.wallMilliseconds) {
+        switch file.poll(now: SteadyClock.wall.milliseconds) {
         case .changed(let map, _): (map, nil)
         case .refused(let error): (nil, error.summary)
         case .unchanged, .restored: preconditionFailure("the first look at a shard map finds one or an error")
@@ -258,7 +258,11 @@ package final class NodeServer: Service {
             certificateExpiresAtSeconds: security.expiresAtSeconds,
             residentBytes: ProcessMemory.residentBytes,
             log: data.map {
-                .init(state: $0.log.state, backlog: $0.log.backlog(now: now), slices: node.checkpointSlices)
+                .init(
+                    state: $0.log.state,
+                    backlog: $0.log.backlog(now: now.milliseconds),
+                    slices: node.checkpointSlices
+                )
             }
         )
     }
@@ -353,7 +357,7 @@ package final class NodeServer: Service {
     // MARK: The shard map's file
 
     private func followFile() async {
-        switch file.withLock({ $0.poll(now: SteadyClock.wallMilliseconds) }) {
+        switch file.withLock({ $0.poll(now: SteadyClock.wall.milliseconds) }) {
         case .unchanged: break
         case .restored:
             node.setMapError("")

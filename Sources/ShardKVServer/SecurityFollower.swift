@@ -1,3 +1,4 @@
+import KVCore
 import KVSecurity
 import KVServer
 import Logging
@@ -91,7 +92,7 @@ final class SecurityFollower: Sendable {
 
     private var expiry: String? {
         guard let expiresAtSeconds else { return nil }
-        let left = expiresAtSeconds - Int(SteadyClock.wallMilliseconds / 1000)
+        let left = expiresAtSeconds - Int(SteadyClock.wall.milliseconds / 1000)
         if left <= 0 { return "the certificate has expired: renew it" }
         return left < Self.warningSeconds
             ? "the certificate expires in \(left / 86_400) days: renew it" : nil

@@ -1,3 +1,4 @@
+import KVCore
 import KVRegistry
 import KVSecurity
 import KVService
@@ -42,10 +43,10 @@ final class ServerSurroundings: Surroundings {
 
     // MARK: Surroundings
 
-    var now: UInt64 { clock.milliseconds }
-    var nanoseconds: UInt64 { SteadyClock.nanoseconds }
+    var now: MonotonicTime { clock.now }
+    var stopwatch: StopwatchTime { SteadyClock.stopwatch }
     var workNanoseconds: UInt64 { SteadyClock.workNanoseconds }
-    var wall: UInt64 { SteadyClock.wallMilliseconds }
+    var wall: WallTime { SteadyClock.wall }
 
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) {
         eventLoopGroup.any().scheduleTask(in: .milliseconds(Int64(clamping: milliseconds)), body)

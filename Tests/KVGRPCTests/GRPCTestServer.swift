@@ -28,7 +28,7 @@ final class EchoHandler: RequestHandler {
 
         init(_ requestID: UInt32) { self.requestID = requestID }
 
-        func step(now: UInt64, output: OutputBuffer) -> Bool {
+        func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
             stepsLeft -= 1
             if stepsLeft > 0 { return false }
             ResponseFrames().response(requestID, GetResponse(value: Array("steps".utf8), wasFound: true), to: output)
@@ -50,7 +50,7 @@ final class EchoHandler: RequestHandler {
 
     func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         outputLimit: Int,
         output: OutputBuffer
     ) -> Int {
@@ -87,17 +87,23 @@ final class EchoHandler: RequestHandler {
         return nil
     }
 
-    func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {
+    func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
         Steps(request.requestID)
     }
 
-    func hello(connection: UInt64, now: UInt64) -> Hello {
-        Hello(serverTimeMilliseconds: now, limits: Limits(), node: "n1", serverVersion: "1.0.0", mapEpoch: 7)
+    func hello(connection: UInt64, now: MonotonicTime) -> Hello {
+        Hello(
+            serverTimeMilliseconds: now.milliseconds,
+            limits: Limits(),
+            node: "n1",
+            serverVersion: "1.0.0",
+            mapEpoch: 7
+        )
     }
 
     var accessRevision: UInt64 { shared.accessRevision.load(ordering: .relaxed) }
     func makeCallGuard() -> (any CallGuard)? { isGuarded ? OneTokenGuard() : nil }
-    func maintain(now: UInt64) -> Int { 20 }
+    func maintain(now: MonotonicTime) -> Int { 20 }
 }
 
 /// Lets the token `right` in, and the token `once` a single time.

@@ -26,8 +26,8 @@ import Testing
                 node.registryChanged(world.entries)
             }
         }
-        #expect(node.status(now: 1_000_000).shards.isEmpty)
-        for _ in 0..<1000 { _ = server.handler.maintain(now: 1_000_000) }
+        #expect(node.status(now: MonotonicTime(milliseconds: 1_000_000)).shards.isEmpty)
+        for _ in 0..<1000 { _ = server.handler.maintain(now: MonotonicTime(milliseconds: 1_000_000)) }
         #expect(node.reclamation.release(budget: 1))
     }
 
@@ -46,7 +46,12 @@ import Testing
                         RequestFrame(method: .get, requestID: 2, timeoutMilliseconds: 0, payload: get),
                     ]
                     frames.withUnsafeBufferPointer {
-                        let answered = handler.handle($0, now: 1_000_000, outputLimit: 1 << 20, output: output)
+                        let answered = handler.handle(
+                            $0,
+                            now: MonotonicTime(milliseconds: 1_000_000),
+                            outputLimit: 1 << 20,
+                            output: output
+                        )
                         precondition(answered == 2)
                     }
                 }
@@ -60,8 +65,8 @@ import Testing
                 precondition([.ok, .notFound, .unavailable].contains(code), "\(header)")
                 answers = answers.dropFirst(FrameHeader.byteCount + payload.count)
             }
-            _ = handler.endPass(now: 1_000_000)
-            _ = handler.maintain(now: 1_000_000)
+            _ = handler.endPass(now: MonotonicTime(milliseconds: 1_000_000))
+            _ = handler.maintain(now: MonotonicTime(milliseconds: 1_000_000))
         }
     }
 }

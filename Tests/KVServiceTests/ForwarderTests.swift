@@ -20,7 +20,12 @@ import Testing
     }
 
     private func tooOld(floor: UInt64) -> RPCError {
-        var error = RPCError(.failedPrecondition, "too old", reason: .tooOld, serverTimeMilliseconds: n1.now)
+        var error = RPCError(
+            .failedPrecondition,
+            "too old",
+            reason: .tooOld,
+            serverTimeMilliseconds: n1.world.wall.milliseconds
+        )
         error.callFloorMilliseconds = floor
         return error
     }

@@ -18,7 +18,12 @@ import Testing
     private func makeFuzzer(seed: UInt64) -> RequestFuzzer {
         RequestFuzzer(
             seed: seed,
-            knowledge: .init(shardCount: 4, nodes: ["n1", "n2"], now: server.now, epoch: server.node.mapEpoch)
+            knowledge: .init(
+                shardCount: 4,
+                nodes: ["n1", "n2"],
+                now: server.now.milliseconds,
+                epoch: server.node.mapEpoch
+            )
         )
     }
 
@@ -35,7 +40,7 @@ import Testing
                 fuzzer.hear(frames.first?.payload ?? [])
             }
             if fuzzer.chance(0.1) { server.now += fuzzer.pick([1, 100, 70_000]) }
-            fuzzer.knowledge.now = server.now
+            fuzzer.knowledge.now = server.now.milliseconds
             server.node.tick()
             _ = server.handler.maintain(now: server.now)
         }

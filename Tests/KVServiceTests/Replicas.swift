@@ -119,7 +119,7 @@ final class Replicas {
     /// The id of the next call of a client that closes none.
     func call() -> CallID {
         callNumber += 1
-        return CallID(client: 7, number: callNumber, firstOpen: 1, began: n1.now)
+        return CallID(client: 7, number: callNumber, firstOpen: 1, began: n1.world.wall.milliseconds)
     }
 
     /// A new call, as a client that knows the view sends it.
@@ -143,7 +143,7 @@ extension Server {
     var witnessedCount: Int { node.withStream(1) { $0.witnessed.sets.count } }
 
     func setLease(_ isHeld: Bool, of shard: Int = 1) {
-        node.table.gate(shard).pointee.readsUntil.store(isHeld ? .max : 0, ordering: .relaxed)
+        node.table.gate(shard).pointee.readsUntil.store(isHeld ? .max : .zero, ordering: .relaxed)
     }
 
     /// What the table of shard 1 has, committed or not, and whatever the deadline.
@@ -169,6 +169,6 @@ extension SimulatedDisk {
         let identity = LogIdentity(cluster: "test", node: "n1")
         let recovery = try Recovery(disk: self, identity: identity, configuration: configuration)
         while recovery.loadNext({ _ in }) {}
-        return try recovery.start(now: World().now)
+        return try recovery.start(now: World().now.milliseconds)
     }
 }

@@ -108,7 +108,7 @@ import Testing
 
     @Test func timeToLiveZeroIsForeverAndTheLargestDoesNotOverflow() throws {
         let server = Server()
-        for (ttl, remaining) in [(0, 0), (Int64.max, Int64(TimeToLive.latest - server.now))] {
+        for (ttl, remaining) in [(0, 0), (Int64.max, Int64(TimeToLive.latest - server.now.milliseconds))] {
             _ = try server.call(SetRequest(key: [1], value: [1], ttlMilliseconds: ttl))
             let found = try server.call(GetRequest(key: [1], withMetadata: true))
             #expect(found.wasFound && found.ttlMillisecondsRemaining == remaining)
@@ -139,13 +139,16 @@ import Testing
 
     @Test func aCallTakesEffectOnceAndIsRefusedWhenItIsClosed() throws {
         let server = Server()
-        let call = CallID(client: 1, number: 1, firstOpen: 1, began: server.now)
+        let call = CallID(client: 1, number: 1, firstOpen: 1, began: server.world.wall.milliseconds)
         let set = SetRequest(key: [1], value: [1], call: call, withVersion: true)
         let answer = try server.call(set)
         _ = try server.call(DeleteRequest(key: [1]))
         #expect(try server.call(set) == answer)
         _ = try server.call(
-            DeleteRequest(key: [1], call: CallID(client: 1, number: 2, firstOpen: 2, began: server.now))
+            DeleteRequest(
+                key: [1],
+                call: CallID(client: 1, number: 2, firstOpen: 2, began: server.world.wall.milliseconds)
+            )
         )
         expect(.failedPrecondition, .tooOld) { try server.call(set) }
         #expect(try !server.call(GetRequest(key: [1])).wasFound)
@@ -154,12 +157,12 @@ import Testing
     @Test func aCallFromTheFutureIsToldTheServersTime() throws {
         let server = Server()
         var set = SetRequest(key: [1], value: [1], call: CallID(client: 1, number: 1, firstOpen: 1, began: 0))
-        for began in [0, server.now + CallTimes.ahead + 1, .max] {
+        for began in [0, server.world.wall.milliseconds + CallTimes.ahead + 1, .max] {
             set.call.began = began
             let error = #expect(throws: RPCError.self) { try server.call(set) }
-            #expect(error?.reason == .tooOld && error?.serverTimeMilliseconds == server.now)
+            #expect(error?.reason == .tooOld && error?.serverTimeMilliseconds == server.world.wall.milliseconds)
         }
-        set.call.began = server.now + CallTimes.ahead
+        set.call.began = server.world.wall.milliseconds + CallTimes.ahead
         _ = try server.call(set)
     }
 

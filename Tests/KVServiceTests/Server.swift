@@ -16,7 +16,7 @@ final class Server {
     let node: Node
     let handler: NodeHandler
     let limits: Limits
-    var now: UInt64 {
+    var now: MonotonicTime {
         get { world.now }
         set { world.clock.store(newValue, ordering: .relaxed) }
     }
@@ -274,10 +274,10 @@ final class World: Surroundings, LateAnswers {
 
     private let sent = Mutex<[Sent]>([])
     let isWoken = Atomic(false)
-    let clock = Atomic<UInt64>(1_000_000)
+    let clock = Atomic(MonotonicTime(milliseconds: 1_000_000))
 
-    var now: UInt64 { clock.load(ordering: .relaxed) }
-    var wall: UInt64 { now }
+    var now: MonotonicTime { clock.load(ordering: .relaxed) }
+    var wall: WallTime { WallTime(milliseconds: now.milliseconds) }
 
     /// What the node has sent since the last call, to some nodes or to all.
     func takeSent(to nodes: [String]? = nil) -> [Sent] {

@@ -77,7 +77,7 @@ enum StreamBytes {
                 let byte: UInt8 = [0, 1, 0x7F, 0xFF, 0xFF].randomElement(using: &random)!
                 run.replaceSubrange(start..<start + count, with: repeatElement(byte, count: count))
             }
-            let now = [0, n3.now, .max].randomElement(using: &random)!
+            let now = [0, n3.now.milliseconds, .max].randomElement(using: &random)!
             #expect(!n3.submit(StoreRequest(runs: run, now: now, flushes: random.chance(0.1))).isWaiting)
             if n3.last > last { appliedCount += 1 }
             _ = n3.submit(GetRequest(key: [UInt8(random.number(1...9))], withMetadata: true))

@@ -148,7 +148,7 @@ import Testing
 
     @Test func aReplicaWhoseStoresKeepFailingCountsAsSilent() {
         func isStuck() -> Bool {
-            n1.node.replication.withLock { $0.peers.contains { $0.name == "n2" && $0.stuckUntil > 0 } }
+            n1.node.replication.withLock { $0.peers.contains { $0.name == "n2" && $0.stuckUntil > .zero } }
         }
         _ = n1.submit(replicas.set([1], [1]))
         for step in 1...40 {
@@ -166,7 +166,7 @@ import Testing
         let replicas = Replicas(memoryLimitBytes: 16 << 20, members: 1)
         let n1 = replicas.n1
         func isTaken(from client: UInt64) -> Bool {
-            let call = CallID(client: client, number: 0, firstOpen: 0, began: n1.now)
+            let call = CallID(client: client, number: 0, firstOpen: 0, began: n1.world.wall.milliseconds)
             return n1.submit(SetRequest(key: [1], value: [], call: call)).response != nil
         }
         let refused = (100..<40_000).first { !isTaken(from: $0) }
@@ -269,7 +269,7 @@ import Testing
         n1.node.drop(1)
         replicas.publish([n1]) { ($0.streamStart, $0.isAfterLoss) = ($0.view, true) }
         let floor = try #require(n1.submit(earlier).error).callFloorMilliseconds
-        #expect(floor == n1.now + CallTimes.afterLoss)
+        #expect(floor == n1.world.wall.milliseconds + CallTimes.afterLoss)
         var next = replicas.set([1], [2])
         next.call.began = floor + 1
         #expect(n1.submit(next).response != nil)
@@ -283,7 +283,8 @@ import Testing
         _ = n1.submit(replicas.set([1], [1], ttl: 1000))
         replicas.pass(milliseconds: 30)
         replicas.deliver(from: n1, to: [n2])
-        #expect(n1.record([1])?.deadline == n1.now + 970 && n2.record([1])?.deadline == n2.now + 1000)
+        #expect(n1.record([1])?.deadline == (n1.now + 970).milliseconds)
+        #expect(n2.record([1])?.deadline == (n2.now + 1000).milliseconds)
     }
 
     @Test func onlyThePrimaryEndsAValue() {

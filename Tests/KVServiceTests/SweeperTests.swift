@@ -11,23 +11,24 @@ import Testing
     /// Where little is due, a thread wakes for some slices together, and passes keep their pace all the same.
     @Test func slicesComeTogether() {
         var sweeper = Sweeper()
-        var now: UInt64 = 1_000_000
+        var now = MonotonicTime(milliseconds: 1_000_000)
         // How many there are, the first pass tells.
         pass(&sweeper, now: &now)
         let start = now
         let pauses = pass(&sweeper, now: &now)
-        #expect((2000...2001).contains(now - start))
+        #expect((2000...2001).contains(now.milliseconds(since: start)))
         #expect((10...101).contains(pauses))
     }
 
     /// Returns how often the thread slept.
     @discardableResult
-    private func pass(_ sweeper: inout Sweeper, now: inout UInt64) -> Int {
+    private func pass(_ sweeper: inout Sweeper, now: inout MonotonicTime) -> Int {
         let end = now + 2000
         var pauses = 0
         while now < end {
             let pause = sweeper.sweep(shardCount: 1, now: now, planning: nil) { [now] _, _, budget in
-                store.sweep(now: now, tombstoneRetentionMilliseconds: 0, removable: .none, budget: budget) { _ in false
+                store.sweep(now: now.milliseconds, tombstoneRetentionMilliseconds: 0, removable: .none, budget: budget)
+                { _ in false
                 }
             }
             now += UInt64(pause)

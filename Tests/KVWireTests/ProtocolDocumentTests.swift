@@ -15,7 +15,7 @@ struct ProtocolDocumentTests {
 
         func handle(
             _ requests: UnsafeBufferPointer<RequestFrame>,
-            now: UInt64,
+            now: MonotonicTime,
             outputLimit: Int,
             output: OutputBuffer
         ) -> Int {
@@ -33,18 +33,24 @@ struct ProtocolDocumentTests {
                     }
                     value.withUnsafeBytes { writer.get(request.requestID, value: $0, wasFound: true, to: output) }
                 } else {
-                    let error = RPCError(.invalidArgument, "the key is empty", serverTimeMilliseconds: now)
+                    let error = RPCError(.invalidArgument, "the key is empty", serverTimeMilliseconds: now.milliseconds)
                     writer.error(request.requestID, error, to: output)
                 }
             }
             return requests.count
         }
 
-        func hello(connection: UInt64, now: UInt64) -> Hello {
-            Hello(serverTimeMilliseconds: now, limits: Limits(), node: "n1", serverVersion: "1.0.0", mapEpoch: 7)
+        func hello(connection: UInt64, now: MonotonicTime) -> Hello {
+            Hello(
+                serverTimeMilliseconds: now.milliseconds,
+                limits: Limits(),
+                node: "n1",
+                serverVersion: "1.0.0",
+                mapEpoch: 7
+            )
         }
 
-        func maintain(now: UInt64) -> Int { 1000 }
+        func maintain(now: MonotonicTime) -> Int { 1000 }
     }
 
     private static func document() throws -> String {
@@ -71,7 +77,7 @@ struct ProtocolDocumentTests {
             connection.receive(
                 $0,
                 handler: AppleHandler(),
-                now: 1_700_000_000_000,
+                now: MonotonicTime(milliseconds: 1_700_000_000_000),
                 outputLimit: 1 << 20,
                 output: output
             )

@@ -37,7 +37,7 @@ struct ServerConnectionTests {
         #expect(isTooEarly, "the preface is due")
         let (handler, output) = (EchoHandler(), OutputBuffer())
         _ = Preface.bytes.withUnsafeBytes {
-            connection.receive($0, handler: handler, now: 1, outputLimit: .max, output: output)
+            connection.receive($0, handler: handler, now: .zero, outputLimit: .max, output: output)
         }
         try request.withUnsafeBytes {
             let found = connection.loneRequest($0)
@@ -102,7 +102,14 @@ struct ServerConnectionTests {
         var answered: [Int] = []
         while !left.isEmpty {
             let progress = left.withUnsafeBytes {
-                connection.receive($0, handler: handler, now: 0, requestLimit: 40, outputLimit: 1 << 20, output: output)
+                connection.receive(
+                    $0,
+                    handler: handler,
+                    now: .zero,
+                    requestLimit: 40,
+                    outputLimit: 1 << 20,
+                    output: output
+                )
             }
             #expect(progress.bytesNeeded == 0 || progress.consumed == left.count)
             left.removeFirst(progress.consumed)
@@ -248,7 +255,7 @@ struct ServerConnectionTests {
         var passes = 0
         while !input.isEmpty {
             let progress = input.withUnsafeBytes {
-                connection.receive($0, handler: handler, now: 0, outputLimit: 1000, output: output)
+                connection.receive($0, handler: handler, now: .zero, outputLimit: 1000, output: output)
             }
             // The limit, and the response that crossed it.
             #expect(output.count < 1000 + 150)
@@ -271,7 +278,7 @@ struct ServerConnectionTests {
         #expect(frames.count == 1)
         #expect(frames[0].type == .hello)
         let hello = try Hello(decoding: frames[0].payload)
-        #expect(hello.serverTimeMilliseconds == ConnectionDriver.now)
+        #expect(hello.serverTimeMilliseconds == ConnectionDriver.now.milliseconds)
         #expect(hello.protocolVersion == 2)
         #expect(hello.maxPayloadBytes == Limits().maxPayloadBytes)
     }
@@ -291,7 +298,7 @@ struct ServerConnectionTests {
         #expect(frames.map(\.type) == [.goAway])
         #expect(frames[0].error.code == .invalidArgument)
         #expect(frames[0].error.message == "expected the ShardKV preface, version 2")
-        #expect(frames[0].error.serverTimeMilliseconds == ConnectionDriver.now)
+        #expect(frames[0].error.serverTimeMilliseconds == ConnectionDriver.now.milliseconds)
     }
 
     @Test(arguments: [0, 1, 3] as [UInt8])

@@ -86,7 +86,7 @@ final class EchoHandler: RequestHandler {
 
     func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         outputLimit: Int,
         output: OutputBuffer
     ) -> Int {
@@ -124,11 +124,17 @@ final class EchoHandler: RequestHandler {
         return true
     }
 
-    func hello(connection: UInt64, now: UInt64) -> Hello {
-        Hello(serverTimeMilliseconds: now, limits: Limits(), node: "n1", serverVersion: "1.0.0", mapEpoch: 7)
+    func hello(connection: UInt64, now: MonotonicTime) -> Hello {
+        Hello(
+            serverTimeMilliseconds: now.milliseconds,
+            limits: Limits(),
+            node: "n1",
+            serverVersion: "1.0.0",
+            mapEpoch: 7
+        )
     }
 
-    func maintain(now: UInt64) -> Int { 1000 }
+    func maintain(now: MonotonicTime) -> Int { 1000 }
 }
 
 /// Shows a connection its bytes the way a transport does: what it has not consumed again, with more.
@@ -141,7 +147,7 @@ final class ConnectionDriver {
     private(set) var sent: [UInt8] = []
     private(set) var isClosed = false
 
-    static let now: UInt64 = 1_700_000_000_000
+    static let now = MonotonicTime(milliseconds: 1_700_000_000_000)
 
     init(handler: EchoHandler = EchoHandler(), limits: Limits = Limits(), outputLimit: Int = 1 << 20) {
         connection = ServerConnection(limits: limits)

@@ -21,7 +21,7 @@ package final class SimulatedProcess {
     private var calls: [Int: () -> Void] = [:]
     private var lastCall = 0
     /// When the loop runs its next pass, by the steady clock.
-    private var nextPass = UInt64.max
+    private var nextPass = MonotonicTime.max
     private let surroundings: any Surroundings
     private let pool: MemoryPool
     private let answers = Answers()
@@ -135,7 +135,7 @@ package final class SimulatedProcess {
 
     private struct Pass: @unchecked Sendable { weak var process: SimulatedProcess? }
 
-    private func endPass(_ time: UInt64) {
+    private func endPass(_ time: MonotonicTime) {
         guard time == nextPass else { return }
         nextPass = .max
         let wait = handler.endPass(now: now)
@@ -144,7 +144,7 @@ package final class SimulatedProcess {
     }
 
     /// By the steady clock.
-    var now: UInt64 { surroundings.now }
+    var now: MonotonicTime { surroundings.now }
 
     private func introduce(_ cluster: ClusterIdentity, _ connection: UInt64) {
         let claim = ClusterSecret.Claim(

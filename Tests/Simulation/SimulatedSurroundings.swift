@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVHistory
 internal import KVRegistry
 internal import KVService
@@ -17,8 +18,8 @@ final class SimulatedSurroundings: Surroundings, @unchecked Sendable {
         self.clock = clock
     }
 
-    var now: UInt64 { clock.steady(cluster.now) }
-    var wall: UInt64 { cluster.wall(name) }
+    var now: MonotonicTime { MonotonicTime(milliseconds: clock.steady(cluster.now)) }
+    var wall: WallTime { WallTime(milliseconds: cluster.wall(name)) }
 
     /// Runs `body` when the process is awake, if it still lives.
     private func then(_ body: @escaping () -> Void) {

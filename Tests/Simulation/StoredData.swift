@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVLog
 internal import KVService
 internal import KVSharding
@@ -15,7 +16,7 @@ struct StoredData {
         cluster: ClusterIdentity,
         node: String,
         pool: MemoryPool,
-        now: UInt64
+        now: MonotonicTime
     ) throws {
         var configuration = RecordLog.Configuration()
         // A history fills several.
@@ -33,6 +34,6 @@ struct StoredData {
             bucketCount: SimulatedProcess.bucketCount,
             now: now
         )
-        log = try recovery.start(now: now)
+        log = try recovery.start(now: now.milliseconds)
     }
 }

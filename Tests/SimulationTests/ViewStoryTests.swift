@@ -1,3 +1,4 @@
+import KVCore
 import KVService
 import KVSharding
 import KVWire
@@ -8,7 +9,7 @@ import Testing
 @Suite struct ViewStoryTests {
     /// The primary first, by the newest view that a node knows.
     private func members(_ cluster: SimulatedCluster, of shard: Int = 1) -> [String] {
-        let shards = cluster.processes.values.flatMap { $0.node.status(now: 0).shards }.filter { $0.shard == shard }
+        let shards = cluster.processes.values.flatMap { $0.node.status(now: .zero).shards }.filter { $0.shard == shard }
         return shards.max { $0.view < $1.view }?.members.map(\.node) ?? []
     }
 
@@ -92,13 +93,13 @@ import Testing
             #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) })
         }
         for process in cluster.processes.values {
-            let problems = process.node.status(now: 0).problems
+            let problems = process.node.status(now: .zero).problems
             #expect(problems.count == 1 && problems[0].hasPrefix("shard 1: began empty, since n1 and n2 lost"))
         }
     }
 
     private func isRefused(_ cluster: SimulatedCluster) -> Bool {
-        let problems = cluster.processes["n1"]?.node.status(now: 0).problems ?? []
+        let problems = cluster.processes["n1"]?.node.status(now: .zero).problems ?? []
         return cluster.set("key", "refused", on: "n1") != "done"
             && problems.contains { $0.hasPrefix("shard 1: writes are refused, since they need 2 members, not 1") }
     }

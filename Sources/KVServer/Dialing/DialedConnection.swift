@@ -1,5 +1,6 @@
 internal import CLinux
 internal import Glibc
+internal import KVCore
 internal import KVSecurity
 internal import KVWire
 
@@ -41,7 +42,7 @@ final class DialedConnection {
     let token: UInt64
     private unowned(unsafe) let loop: LoopDialer
     private let lookup: HostLookup
-    private let connectDeadline: UInt64
+    private let connectDeadline: LoopTime
     @exclusivity(unchecked) private var phase = Phase.resolving
     /// The host's addresses that were not tried yet, and whether all others have refused.
     private var untried: [[UInt8]] = []
@@ -67,10 +68,10 @@ final class DialedConnection {
     @exclusivity(unchecked) private var sentBytes = 0
     /// The start of an incomplete frame.
     @exclusivity(unchecked) private var input = ByteQueue()
-    /// Since when an answer is due and no bytes have moved, by the monotonic clock; nil = none is due.
-    @exclusivity(unchecked) private var silentSince: UInt64?
+    /// Since when an answer is due and no bytes have moved; nil = none is due.
+    @exclusivity(unchecked) private var silentSince: LoopTime?
     /// No request times out before this time, because a large message is moving.
-    @exclusivity(unchecked) private var transferEndsAt: UInt64 = 0
+    @exclusivity(unchecked) private var transferEndsAt = LoopTime.zero
 
     init(to node: String, at address: Dialer.Address, token: UInt64, loop: LoopDialer) {
         self.node = node
@@ -175,7 +176,11 @@ final class DialedConnection {
         }
         let start = output.count
         let id = freeSlots.removeLast()
-        let payloadBytes = appendFrame(request.method, id: id, timeoutMilliseconds: request.deadline - now) {
+        let payloadBytes = appendFrame(
+            request.method,
+            id: id,
+            timeoutMilliseconds: request.deadline.milliseconds(since: now)
+        ) {
             request.moveMessage(to: output)
         }
         guard payloadBytes <= maxPayloadBytes else {
@@ -367,7 +372,7 @@ final class DialedConnection {
     // MARK: Timeouts, and the end
 
     /// Fails the requests that have timed out. It reads first, because this process may have stalled, and not the peer.
-    func expire(now: UInt64) {
+    func expire(now: LoopTime) {
         guard nextDeadline <= now else { return loop.planTimeout(at: nextDeadline) }
         if case .connecting = phase { finishConnecting() }
         switch phase {
@@ -396,7 +401,7 @@ final class DialedConnection {
     /// A large message is on its way, and all requests wait behind it. That is progress, not silence (R8).
     private func noteTransfer() { transferEndsAt = Dialer.now + Self.transferMilliseconds }
 
-    private var nextDeadline: UInt64 {
+    private var nextDeadline: LoopTime {
         guard isOpen else { return waiting.reduce(connectDeadline) { min($0, $1.deadline) } }
         return pendingCount == 0
             ? .max : max(transferEndsAt, slots.reduce(.max) { min($0, $1.request?.deadline ?? .max) })

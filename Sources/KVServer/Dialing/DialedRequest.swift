@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVWire
 
 /// A request to another node, and who waits for its answer. One thread at a time owns it.
@@ -5,7 +6,7 @@ protocol DialedRequest: AnyObject, Sendable {
     var node: String { get }
     var method: Method { get }
     /// By the monotonic clock.
-    var deadline: UInt64 { get }
+    var deadline: LoopTime { get }
 
     /// Appends the encoded message, and releases it. To be called once.
     func moveMessage(to output: OutputBuffer)
@@ -17,14 +18,14 @@ protocol DialedRequest: AnyObject, Sendable {
 /// A request with the types of its message and of its answer.
 final class TypedRequest<Request: RequestMessage>: DialedRequest, @unchecked Sendable {
     let node: String
-    let deadline: UInt64
+    let deadline: LoopTime
     private var message: Request?
     private let completion: (Result<Request.Response, RPCError>) -> Void
 
     init(
         _ message: Request,
         to node: String,
-        deadline: UInt64,
+        deadline: LoopTime,
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
         self.message = message

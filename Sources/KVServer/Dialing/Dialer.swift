@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVCore
 package import KVSecurity
 package import KVWire
 internal import Synchronization
@@ -44,7 +45,7 @@ package final class Dialer: Sendable {
 
     private struct State {
         var addresses: [String: Address] = [:]
-        var strangers: [String: (message: String, seenAt: UInt64)] = [:]
+        var strangers: [String: (message: String, seenAt: LoopTime)] = [:]
         /// Requests of other threads, for the first loop.
         var queued: [any DialedRequest] = []
         var firstLoop: LoopMailbox?
@@ -104,7 +105,7 @@ package final class Dialer: Sendable {
 
     // MARK: For the loops
 
-    static var now: UInt64 { SteadyClock.read(CLOCK_MONOTONIC) }
+    static var now: LoopTime { .now }
 
     var addresses: [String: Address] { state.withLock { $0.addresses } }
 

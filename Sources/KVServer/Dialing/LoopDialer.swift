@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVCore
 internal import KVSecurity
 internal import KVWire
 internal import Synchronization
@@ -24,7 +25,7 @@ final class LoopDialer {
         var lanes = [DialedConnection?](repeating: nil, count: Lane.allCases.count)
         var failedAttempts = 0
         /// The error of the last attempt to connect. Until `retryAt`, requests without a connection fail with it.
-        var failure: (error: RPCError, retryAt: UInt64)?
+        var failure: (error: RPCError, retryAt: LoopTime)?
 
         init(_ address: Dialer.Address) { self.address = address }
     }
@@ -50,7 +51,7 @@ final class LoopDialer {
     /// Requests that have failed, and whose completions have yet to run.
     @exclusivity(unchecked) private var failed: [(request: any DialedRequest, error: RPCError)] = []
     /// When the next request or attempt to connect times out, by the monotonic clock.
-    @exclusivity(unchecked) private var nextTimeout = UInt64.max
+    @exclusivity(unchecked) private var nextTimeout = LoopTime.max
     /// Connections that wait for the addresses of a name.
     @exclusivity(unchecked) private var resolving: [DialedConnection] = []
 
@@ -109,7 +110,7 @@ final class LoopDialer {
     func handle(token: UInt64, events: UInt32) { connections[token]?.handle(events: events) }
 
     /// Runs the completions of the requests that have failed or timed out.
-    func completeFailed(now: UInt64) {
+    func completeFailed(now: LoopTime) {
         if shared.revision.load(ordering: .acquiring) != revision { follow() }
         if !resolving.isEmpty { resolving = exchange(&resolving, with: []).filter { !$0.connect() } }
         if now >= nextTimeout {
@@ -128,13 +129,13 @@ final class LoopDialer {
     }
 
     /// When it needs the next pass at the latest, by the monotonic clock.
-    var nextPass: UInt64 { failed.isEmpty && unflushed.isEmpty ? nextTimeout : 0 }
+    var nextPass: LoopTime { failed.isEmpty && unflushed.isEmpty ? nextTimeout : .zero }
 
     // MARK: For the connections
 
     func fail(_ request: any DialedRequest, _ error: RPCError) { failed.append((request, error)) }
 
-    func planTimeout(at deadline: UInt64) { nextTimeout = min(nextTimeout, deadline) }
+    func planTimeout(at deadline: LoopTime) { nextTimeout = min(nextTimeout, deadline) }
 
     func planFlush(of connection: DialedConnection) { unflushed.append(connection) }
 

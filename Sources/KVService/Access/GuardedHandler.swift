@@ -1,3 +1,4 @@
+package import KVCore
 package import KVSecurity
 package import KVWire
 
@@ -32,7 +33,7 @@ package final class GuardedHandler: RequestHandler {
 
     package func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         outputLimit: Int,
         output: OutputBuffer
     ) -> Int {
@@ -46,14 +47,14 @@ package final class GuardedHandler: RequestHandler {
         return handler.handle(allowed, now: now, outputLimit: outputLimit, output: output)
     }
 
-    package func endPass(now: UInt64) -> Int { handler.endPass(now: now) }
+    package func endPass(now: MonotonicTime) -> Int { handler.endPass(now: now) }
 
     package func makeCallGuard() -> (any CallGuard)? { TokenGuard(handler, rules: rules) }
 
     package var lateCount: Int { handler.lateCount }
     package var lateBytes: Int { handler.lateBytes }
 
-    package func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {
+    package func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
         if isAllowed(request) { return handler.begin(request, now: now, output: output) }
         answer(request, to: output)
         return nil
@@ -61,7 +62,7 @@ package final class GuardedHandler: RequestHandler {
 
     package func handleEach(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         output: OutputBuffer,
         answered: (_ index: Int, _ lateBytes: Int) -> Void
     ) {
@@ -80,7 +81,9 @@ package final class GuardedHandler: RequestHandler {
         }
     }
 
-    package func hello(connection: UInt64, now: UInt64) -> Hello { handler.hello(connection: connection, now: now) }
+    package func hello(connection: UInt64, now: MonotonicTime) -> Hello {
+        handler.hello(connection: connection, now: now)
+    }
 
     package func identified(connection: UInt64, names: [String]) {
         callers[connection] = Caller(.certificate(names), by: list)
@@ -101,7 +104,7 @@ package final class GuardedHandler: RequestHandler {
         handler.ended(connection: connection)
     }
 
-    package func maintain(now: UInt64) -> Int { handler.maintain(now: now) }
+    package func maintain(now: MonotonicTime) -> Int { handler.maintain(now: now) }
 
     /// Counts the requests at the start that can go straight to the handler.
     private func countAllowed(_ requests: Slice<UnsafeBufferPointer<RequestFrame>>) -> Int {

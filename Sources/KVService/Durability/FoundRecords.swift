@@ -1,4 +1,4 @@
-import KVCore
+package import KVCore
 package import KVLog
 package import KVSharding
 package import KVStorage
@@ -19,7 +19,7 @@ package struct FoundRecords: Sendable {
     ///   - pool: the node's.
     ///   - bucketCount: as the node's.
     ///   - now: the steady clock.
-    package init(_ recovery: Recovery, pool: MemoryPool, shardCount: Int, bucketCount: Int? = nil, now: UInt64)
+    package init(_ recovery: Recovery, pool: MemoryPool, shardCount: Int, bucketCount: Int? = nil, now: MonotonicTime)
         throws(LogError)
     {
         let bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: shardCount)
@@ -31,7 +31,7 @@ package struct FoundRecords: Sendable {
         }
         var newestVersions = [Version](repeating: .none, count: shardCount)
         // Their first reader has exclusive access to the records, or compares them first.
-        var loader = BulkLoader(stores: stores, pool: pool, now: now)
+        var loader = BulkLoader(stores: stores, pool: pool, now: now.milliseconds)
         while loader.isComplete,
             recovery.loadNext({ record in
                 let index = Int(RoutingHash.fnv1(record.key)) % shardCount
@@ -68,9 +68,9 @@ extension RecordLog {
 
     /// Writes the new incarnation to the log. Other nodes may rely on this disk only after that.
     /// - Returns: false = the disk fails.
-    package func begin(incarnation: UInt64, now: UInt64) -> Bool {
+    package func begin(incarnation: UInt64, now: MonotonicTime) -> Bool {
         let earlier = NodeNote.numbers(note(NodeNote.incarnation) ?? []).prefix(Self.keptIncarnations)
         setNote(NodeNote.incarnation, to: NodeNote.bytes([incarnation] + earlier))
-        return flush(now: now)
+        return flush(now: now.milliseconds)
     }
 }

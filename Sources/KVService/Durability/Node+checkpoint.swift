@@ -137,15 +137,20 @@ extension Node {
             if run.cursor == .start { run.store = store }
             // What has come into another store since is in the log behind the checkpoint's beginning.
             guard let store, store === run.store else { return nil }
-            let (start, work) = (surroundings.nanoseconds, surroundings.workNanoseconds)
+            let (start, work) = (surroundings.stopwatch, surroundings.workNanoseconds)
             defer {
                 log.slices.withLock {
-                    $0.note(nanoseconds: surroundings.nanoseconds - start, work: surroundings.workNanoseconds - work)
+                    $0.note(
+                        nanoseconds: surroundings.stopwatch.nanoseconds(since: start),
+                        work: surroundings.workNanoseconds - work
+                    )
                 }
             }
             return store.scan(from: run.cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
                 // What was found has its deadlines by the wall clock already.
-                let deadline = run.isOfTable ? log.byWallClock($0.expiresAt) : $0.expiresAt
+                let deadline =
+                    run.isOfTable
+                    ? log.byWallClock(MonotonicTime(milliseconds: $0.expiresAt)).milliseconds : $0.expiresAt
                 run.appender.append(
                     LogRecord(key: $0.key, value: $0.value, version: $0.version, deadline: deadline, kind: $0.kind)
                 )

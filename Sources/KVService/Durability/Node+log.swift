@@ -51,11 +51,11 @@ extension Node {
     private static let maxDiskLag: UInt64 = 10_000
 
     /// How long tombstones stay at least: until they are on the disks of all replicas, and no checkpoint needs them.
-    func tombstoneRetention(now: UInt64) -> UInt64 {
+    func tombstoneRetention(now: MonotonicTime) -> UInt64 {
         let retention = Sweeper.tombstoneRetentionMilliseconds
         if ablations.contains(.tombstones) { return retention }
         let behind = max(log?.unflushed(now: now) ?? 0, othersUnflushed.load(ordering: .relaxed))
-        let checkpoint = log.map { now - min(now, $0.checkpointStart) } ?? 0
+        let checkpoint = log.map { now.milliseconds(since: $0.checkpointStart) } ?? 0
         return max(retention + checkpoint, behind + Self.maxDiskLag)
     }
 
@@ -78,7 +78,7 @@ extension Node {
     func isDiskStalled(_ log: NodeLog) -> Bool { diskDelay(log) > 5000 }
 
     private func diskDelay(_ log: NodeLog) -> UInt64 {
-        log.records.backlog(now: surroundings.now).milliseconds
+        log.records.backlog(now: surroundings.now.milliseconds).milliseconds
     }
 }
 

@@ -52,13 +52,13 @@ final class NodeLog: Sendable {
     /// The memory of all records when they were last counted for `NodeNote.recordCounts`.
     let countedAtBytes = Atomic(0)
     /// The size of the last checkpoint if it did not fit, and when the next one may begin.
-    let shortage = Mutex<(bytes: Int, retryAt: UInt64)?>(nil)
+    let shortage = Mutex<(bytes: Int, retryAt: MonotonicTime)?>(nil)
     /// The operator has been told that the disk lacks records.
     let isReported = Atomic(false)
     private let state: Mutex<State>
-    /// When the disk last had everything, and when the checkpoint under way began, by the steady clock.
-    private let completeAt: Atomic<UInt64>
-    private let checkpointAt = Atomic<UInt64>(.max)
+    /// When the disk last had everything, and when the checkpoint under way began.
+    private let completeAt: Atomic<MonotonicTime>
+    private let checkpointAt = Atomic(MonotonicTime.max)
 
     /// How far the wall clock is ahead of the steady one, in milliseconds. The disk has deadlines by the wall clock,
     /// because the next process has another steady clock.
@@ -67,8 +67,7 @@ final class NodeLog: Sendable {
     private static let maxFailures = 4
     private static let wallToleranceMilliseconds: UInt64 = 1000
 
-    /// - Parameter now: the steady clock.
-    init(_ records: RecordLog, _ found: FoundRecords?, isDurableByDefault: Bool, now: UInt64) {
+    init(_ records: RecordLog, _ found: FoundRecords?, isDurableByDefault: Bool, now: MonotonicTime) {
         self.records = records
         self.isDurableByDefault = isDurableByDefault
         hasFoundLess = found.map { $0.disk.state != .whole } ?? false
@@ -102,13 +101,13 @@ final class NodeLog: Sendable {
     }
 
     /// Flushes, and runs the callbacks that waited for it.
-    func flush(now: UInt64) {
+    func flush(now: MonotonicTime) {
         let number = state.withLock { state in
             state.flushCount += 1
             state.isFlushWanted = false
             return state.flushCount
         }
-        let isFlushed = records.flush(now: now)
+        let isFlushed = records.flush(now: now.milliseconds)
         if records.state == .healthy { completeAt.store(now, ordering: .relaxed) }
         let barriers = state.withLock { state in
             state.failureCount = isFlushed ? 0 : state.failureCount + 1
@@ -124,19 +123,22 @@ final class NodeLog: Sendable {
     }
 
     /// How long the disk has been behind the memory, in milliseconds.
-    func unflushed(now: UInt64) -> UInt64 { now - min(now, completeAt.load(ordering: .relaxed)) }
+    func unflushed(now: MonotonicTime) -> UInt64 { now.milliseconds(since: completeAt.load(ordering: .relaxed)) }
 
     // MARK: Deadlines
 
-    func noteClocks(now: UInt64, wall: UInt64) {
-        let ahead = Int64(clamping: wall) - Int64(clamping: now)
+    func noteClocks(now: MonotonicTime, wall: WallTime) {
+        let ahead = Int64(clamping: wall.milliseconds) - Int64(clamping: now.milliseconds)
         guard (ahead - wallAhead.load(ordering: .relaxed)).magnitude > Self.wallToleranceMilliseconds else { return }
         wallAhead.store(ahead, ordering: .relaxed)
         state.withLock { $0.clockCheckpoint = $0.checkpointCount + 1 }
     }
 
-    func byWallClock(_ deadline: UInt64) -> UInt64 {
-        deadline == 0 ? 0 : UInt64(max(1, Int64(min(deadline, TimeToLive.latest)) + wallAhead.load(ordering: .relaxed)))
+    /// Converts a deadline in memory to one for the disk. Zero means "never" in both.
+    func byWallClock(_ deadline: MonotonicTime) -> WallTime {
+        if deadline == .zero { return .zero }
+        let wall = Int64(min(deadline.milliseconds, TimeToLive.latest)) + wallAhead.load(ordering: .relaxed)
+        return WallTime(milliseconds: UInt64(max(1, wall)))
     }
 
     // MARK: What the disk held
@@ -173,10 +175,10 @@ final class NodeLog: Sendable {
 
     /// When the checkpoint under way began: until it is complete, tombstones stay that are not much older
     /// (docs/log.md).
-    var checkpointStart: UInt64 { checkpointAt.load(ordering: .relaxed) }
+    var checkpointStart: MonotonicTime { checkpointAt.load(ordering: .relaxed) }
 
     /// - Returns: the checkpoint's number.
-    func checkpointBegins(now: UInt64) -> Int {
+    func checkpointBegins(now: MonotonicTime) -> Int {
         checkpointAt.store(now, ordering: .sequentiallyConsistent)
         return state.withLock { state in
             state.checkpointCount += 1

@@ -1,3 +1,4 @@
+package import KVCore
 package import KVWire
 import Synchronization
 
@@ -24,18 +25,17 @@ package final class RequestMeter: Sendable {
     private let errors = Counters(methodCount * codeCount)
     private let times = Counters(methodCount * timeCount)
     private let batches = Counters(1)
-    private let clock: @Sendable () -> UInt64
+    private let clock: @Sendable () -> StopwatchTime
 
-    /// - Parameter clock: nanoseconds, never set.
-    init(clock: @escaping @Sendable () -> UInt64) { self.clock = clock }
+    init(clock: @escaping @Sendable () -> StopwatchTime) { self.clock = clock }
 
     deinit { for counters in [requests, errors, times, batches] { counters.deallocate() } }
 
     /// A batch begins.
-    /// - Returns: when, if it is one of the sample; otherwise 0.
+    /// - Returns: when, if it is one of the sample; otherwise `.zero`.
     @inline(__always)
-    func beginBatch() -> UInt64 {
-        batches.addAlone(0) % Self.sample == 0 ? clock() : 0
+    func beginBatch() -> StopwatchTime {
+        batches.addAlone(0) % Self.sample == 0 ? clock() : .zero
     }
 
     @inline(__always)
@@ -46,10 +46,9 @@ package final class RequestMeter: Sendable {
     }
 
     /// An answer is ready.
-    /// - Parameter start: as `beginBatch` returned it, not 0.
-    func time(_ method: Method, since start: UInt64) {
-        let now = clock()
-        let elapsed = now - min(now, start)
+    /// - Parameter start: as `beginBatch` returned it, not `.zero`.
+    func time(_ method: Method, since start: StopwatchTime) {
+        let elapsed = clock().nanoseconds(since: start)
         let first = Self.index(method) * Self.timeCount
         times.add(first, Int(clamping: elapsed))
         times.add(first + 1 + (Self.bounds.firstIndex { elapsed <= $0 } ?? Self.bounds.count))
@@ -62,9 +61,9 @@ package final class RequestMeter: Sendable {
 }
 
 extension RequestMeter: ReplyObserver {
-    package func replied(to method: Method, code: StatusCode, since start: UInt64) {
+    package func replied(to method: Method, code: StatusCode, since start: StopwatchTime) {
         if code != .ok { fail(method, code) }
-        if start > 0 { time(method, since: start) }
+        if start != .zero { time(method, since: start) }
     }
 }
 

@@ -1,3 +1,5 @@
+import KVCore
+
 /// Limits the rate of copies, so that they leave most of the machine to requests.
 struct CopyPacer: Sendable {
     /// 0 = as fast as it goes.
@@ -8,11 +10,10 @@ struct CopyPacer: Sendable {
     init(bytesPerSecond: Int) { self.bytesPerSecond = bytesPerSecond }
 
     /// How long the next request has to wait, in milliseconds, after one that brought so many bytes.
-    /// - Parameter now: milliseconds.
-    mutating func pause(after bytes: Int, now: UInt64) -> UInt64 {
+    mutating func pause(after bytes: Int, now: MonotonicTime) -> UInt64 {
         guard bytesPerSecond > 0, bytes > 0 else { return 0 }
-        let start = max(paidAt, now * 1000)
+        let start = max(paidAt, now.milliseconds * 1000)
         paidAt = start + UInt64(bytes) * 1_000_000 / UInt64(bytesPerSecond)
-        return (paidAt - now * 1000) / 1000
+        return (paidAt - now.milliseconds * 1000) / 1000
     }
 }

@@ -19,9 +19,9 @@ final class DifferenceCopy: Sendable {
     private let found: ShardStore
     /// The buckets that differ.
     private let buckets = Mutex(BucketSet(bits: []))
-    /// How far the member's wall clock is ahead of this node's monotonic one, modulo 2^64. The disk has deadlines by
-    /// the wall clock, and this node's may be wrong after a start.
-    private let wallAhead = Atomic<UInt64>(0)
+    /// Gives the member's wall clock. The disk has its deadlines by the wall clock, and this node's may be wrong after a
+    /// start.
+    private let clockOffset = ClockOffset()
 
     private var node: Node { copier.node }
 
@@ -67,7 +67,7 @@ final class DifferenceCopy: Sendable {
     }
 
     @Sendable private func compare(_ page: GetShardContentsResponse) {
-        wallAhead.store(page.wallMilliseconds &- node.surroundings.now, ordering: .relaxed)
+        clockOffset.set(wall: WallTime(milliseconds: page.wallMilliseconds), at: node.surroundings.now)
         guard let differences = copier.withStore({ $0.differences(with: found, from: page.digests) }) else { return }
         buckets.withLock { $0 = differences }
     }
@@ -116,7 +116,7 @@ final class DifferenceCopy: Sendable {
         _ completion: @escaping ShardCopier.Completion
     ) {
         var values: [ShardValue] = []
-        let wall = node.surroundings.now &+ wallAhead.load(ordering: .relaxed)
+        let wall = clockOffset.wall(at: node.surroundings.now)
         let next = found.scan(from: cursor, maxBytes: 1 << 20, budget: ShardCopier.sliceBudget) { record in
             values.append(ShardValue(record, now: wall))
             return true

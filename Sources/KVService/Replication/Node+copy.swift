@@ -7,7 +7,7 @@ import Synchronization
 /// How far a copy is.
 struct CopyProgress {
     let source: String
-    let startedAt: UInt64
+    let startedAt: MonotonicTime
     var keys = 0
     var bytes = 0
 }
@@ -97,7 +97,7 @@ struct ShardCopier: Sendable {
 
     /// False = there is no memory for it.
     func put(_ value: ShardValue, in store: ShardStore, ignoresLimit: Bool, _ context: StreamContext) -> Bool {
-        let deadline = TimeToLive.deadline(ttlMilliseconds: max(0, value.ttlMillisecondsRemaining), now: context.now)
+        let deadline = TimeToLive.deadline(ttlMilliseconds: max(0, value.ttlMillisecondsRemaining), now: context.now.milliseconds)
         return value.key.withUnsafeBytes { key in
             value.value.withUnsafeBytes { bytes in
                 var record = StreamEntry.Record(key: key)
@@ -117,7 +117,7 @@ struct ShardCopier: Sendable {
     /// Goes on as soon as the stream has come so far. Fails if that takes long: the coordinator tries again.
     func wait(
         until isReached: @escaping @Sendable (borrowing ShardStream) -> Bool,
-        since start: UInt64? = nil,
+        since start: MonotonicTime? = nil,
         _ completion: @escaping Completion
     ) {
         let now = node.surroundings.now
@@ -128,7 +128,7 @@ struct ShardCopier: Sendable {
         case false? where now > start + node.times.silence:
             completion(.failure(RPCError(.unavailable, "the primary's stream does not arrive", reason: .notReady)))
         case false?:
-            node.surroundings.after(milliseconds: 2 + (now - start) / 2) {
+            node.surroundings.after(milliseconds: 2 + now.milliseconds(since: start) / 2) {
                 wait(until: isReached, since: start, completion)
             }
         }

@@ -4,20 +4,20 @@ import KVCore
 struct Peer: Sendable {
     let name: String
     /// Since when it is known; silence counts from then.
-    let knownSince: UInt64
+    let knownSince: MonotonicTime
 
     /// The values from its last answer.
     var process: UInt64 = 0
     /// When the last heartbeat was sent that it answered.
-    var contactAt: UInt64 = 0
+    var contactAt = MonotonicTime.zero
     /// When its last heartbeat arrived, and from which of its processes.
-    var askedAt: UInt64 = 0
+    var askedAt = MonotonicTime.zero
     var askingProcess: UInt64 = 0
     /// Until when it lets this node read, and which of its processes said so.
-    var grantUntil: UInt64 = 0
+    var grantUntil = MonotonicTime.zero
     var grantingProcess: UInt64 = 0
     /// For each of its processes, the end of the last grant that this node gave it.
-    var granted: [UInt64: UInt64] = [:]
+    var granted: [UInt64: MonotonicTime] = [:]
     /// How many shards are about to be taken from it: it gets no grant meanwhile (R8).
     var dropCount = 0
     /// Its last change of views that this node has taken in.
@@ -25,7 +25,7 @@ struct Peer: Sendable {
     var hasRoom = true
     var isLeaving = false
     /// The time up to which its disk has all records. Nil = it has not reported that.
-    var flushedAt: UInt64?
+    var flushedAt: MonotonicTime?
     /// Its disk is far behind, so no write can be durable there.
     var isDiskBehind = false
     /// How far its wall clock is ahead of this node's, in milliseconds.
@@ -33,25 +33,25 @@ struct Peer: Sendable {
 
     /// A heartbeat is under way.
     var isAsked = false
-    var askAt: UInt64 = 0
+    var askAt = MonotonicTime.zero
     /// It answered heartbeats but no Store; until then it counts as silent.
-    var stuckUntil: UInt64 = 0
+    var stuckUntil = MonotonicTime.zero
     /// Its state at the last tick.
     var isSilent = false
     var isReported = false
 
-    init(name: String, now: UInt64) {
+    init(name: String, now: MonotonicTime) {
         self.name = name
         knownSince = now
     }
 
     /// When it last answered, or when it became known.
-    var heardAt: UInt64 { max(contactAt, knownSince) }
+    var heardAt: MonotonicTime { max(contactAt, knownSince) }
 
-    func grantedUntil(_ process: UInt64) -> UInt64 { granted[process] ?? 0 }
+    func grantedUntil(_ process: UInt64) -> MonotonicTime { granted[process] ?? .zero }
 
-    mutating func grant(_ process: UInt64, until: UInt64, now: UInt64) {
-        granted[process] = max(until, granted[process] ?? 0)
+    mutating func grant(_ process: UInt64, until: MonotonicTime, now: MonotonicTime) {
+        granted[process] = max(until, granted[process] ?? .zero)
         if granted.count > 4 { granted = granted.filter { $0.value > now } }
     }
 }

@@ -1,3 +1,4 @@
+import KVCore
 import KVSharding
 import KVWire
 
@@ -11,7 +12,7 @@ struct Replica: Sendable {
     var revision: UInt64 = 0
     /// Counts the node's changes of views; other nodes ask for those that they lack.
     var change: UInt64 = 0
-    var learnedAt: UInt64 = 0
+    var learnedAt = MonotonicTime.zero
 
     // MARK: This node's replica
 
@@ -19,7 +20,7 @@ struct Replica: Sendable {
     var joined: UInt64 = 0
     /// It has everything that was acknowledged before it joined.
     var isComplete = false
-    var memberSince: UInt64 = 0
+    var memberSince = MonotonicTime.zero
     /// It began with what the node's disk held.
     var isFromDisk = false
     /// What the node's disk held of the shard is gone, or has become a replica.
@@ -27,11 +28,11 @@ struct Replica: Sendable {
     /// A copy from another replica is under way.
     var isCopying = false
     var copyAttempts = 0
-    var copyAt: UInt64 = 0
+    var copyAt = MonotonicTime.zero
     /// It can't keep up, or has no memory: it stops joining for a while.
     var givesUp = false
     /// When it may join again, and how long it waits the next time.
-    var joinAt: UInt64 = 0
+    var joinAt = MonotonicTime.zero
     var joinPause: UInt64 = 0
 
     // MARK: As the primary (S7)
@@ -43,7 +44,7 @@ struct Replica: Sendable {
     /// The nodes that have sent their tails, and those that are being asked.
     var gathered: Set<String> = []
     var gathering: Set<String> = []
-    var gatherAt: UInt64 = 0
+    var gatherAt = MonotonicTime.zero
     /// It was the primary, and the next primary has not asked for its tail yet.
     var owesHandover = false
     /// It is this shard's turn to go to the primary that the map prefers.

@@ -1,3 +1,4 @@
+import KVCore
 import KVSharding
 import KVWire
 
@@ -134,14 +135,15 @@ extension ReplicationCoordinator {
         if ablations.contains(.wait) { return .goes(isCertain: false) }
         // Only this node's own grants count: it became a member after all replicas had taken on a view that names it
         // (S9), so none of them has a lease without its grant.
-        let granted = peerIndex[member.node].map { peers[$0].grantedUntil(member.process) } ?? 0
+        let granted = peerIndex[member.node].map { peers[$0].grantedUntil(member.process) } ?? .zero
         return now >= granted ? .goes(isCertain: false) : .waits
     }
 
     /// R8: a node that is cut off from most others is probably the faulty one, so it lets them act first.
-    private func defers(to member: ShardView.Replica, since learnedAt: UInt64) -> Bool {
+    private func defers(to member: ShardView.Replica, since learnedAt: MonotonicTime) -> Bool {
         let others = peers.indices.filter { index in
-            map?.nodes[peers[index].name] != nil && peers[index].contactAt > 0 && !ended.contains(peers[index].process)
+            map?.nodes[peers[index].name] != nil && peers[index].contactAt > .zero
+                && !ended.contains(peers[index].process)
         }
         // One node that answers heartbeats and nothing else is no sign of that, and would never act.
         let stuck = others.count { now < peers[$0].stuckUntil && now <= peers[$0].contactAt + times.silence }
@@ -197,7 +199,7 @@ extension ReplicationCoordinator {
 
     func isInContact(_ name: String) -> Bool {
         guard let index = peerIndex[name] else { return false }
-        return peers[index].contactAt > 0 && now <= peers[index].contactAt + times.silence
+        return peers[index].contactAt > .zero && now <= peers[index].contactAt + times.silence
             && now >= peers[index].stuckUntil && !isMute(index)
     }
 

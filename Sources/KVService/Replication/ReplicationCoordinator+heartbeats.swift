@@ -1,3 +1,4 @@
+import KVCore
 import KVRegistry
 import KVSharding
 import KVWire
@@ -11,13 +12,13 @@ extension ReplicationCoordinator {
             markShards(of: peers[index].name)
         }
         let hasEnded = ended.contains(peers[index].process)
-        let wasExpected = peers[index].contactAt > 0 || now > peers[index].knownSince + 5 * times.lease
+        let wasExpected = peers[index].contactAt > .zero || now > peers[index].knownSince + 5 * times.lease
         // Report later than the failover happens, so that a short stall is not logged.
         let heardAt = max(peers[index].contactAt, peers[index].knownSince, awakeAt)
         let isLost = wasExpected && (hasEnded || now > heardAt + 2 * times.lease)
         guard isLost != peers[index].isReported else { return }
         peers[index].isReported = isLost
-        let silence = now - min(now, peers[index].heardAt)
+        let silence = now.milliseconds(since: peers[index].heardAt)
         let name = peers[index].name
         actions.append(
             .report(
@@ -40,7 +41,7 @@ extension ReplicationCoordinator {
         actions.append(.findEnded(processes.sorted()))
     }
 
-    mutating func heartbeatEnded(_ name: String, sentAt: UInt64, _ result: Result<HeartbeatResponse, RPCError>) {
+    mutating func heartbeatEnded(_ name: String, sentAt: MonotonicTime, _ result: Result<HeartbeatResponse, RPCError>) {
         let index = peer(name)
         peers[index].isAsked = false
         switch result {
@@ -54,7 +55,7 @@ extension ReplicationCoordinator {
         case .success(let response):
             let isNew = peers[index].process != response.process
             heard(of: index, process: response.process)
-            if peers[index].contactAt == 0 { markAll() }
+            if peers[index].contactAt == .zero { markAll() }
             if sentAt > peers[index].contactAt + times.silence { forgetGivenUp(name) }
             peers[index].contactAt = max(peers[index].contactAt, sentAt)
             for entry in response.views where incarnation > 0 {
@@ -76,13 +77,13 @@ extension ReplicationCoordinator {
                 peers[index].hasRoom = response.hasRoom
                 markShards(of: name)
             }
-            peers[index].flushedAt = sentAt - min(sentAt, response.unflushedMilliseconds)
+            peers[index].flushedAt = sentAt.earlier(by: response.unflushedMilliseconds)
             let isDiskBehind = response.unflushedMilliseconds > 5 * times.lease
             if peers[index].isDiskBehind != isDiskBehind {
                 peers[index].isDiskBehind = isDiskBehind
                 markShards(of: name)
             }
-            noteClock(of: index, response.wallMilliseconds, sentAt: sentAt)
+            noteClock(of: index, WallTime(milliseconds: response.wallMilliseconds), sentAt: sentAt)
             askForGrants()
         }
     }
@@ -92,16 +93,16 @@ extension ReplicationCoordinator {
     var longestUnflushed: UInt64 {
         var longest = 5 * times.lease
         for peer in peers where hasDisk(peer.name) {
-            let unflushed = now - min(now, peer.flushedAt ?? peer.knownSince)
+            let unflushed = now.milliseconds(since: peer.flushedAt ?? peer.knownSince)
             let isMember = { (replica: Replica) in replica.joined > 0 && replica.view?.member(peer.name) != nil }
             if unflushed > longest, replicas.contains(where: isMember) { longest = unflushed }
         }
         return longest > 5 * times.lease ? longest : 0
     }
 
-    private mutating func noteClock(of index: Int, _ other: UInt64, sentAt: UInt64) {
-        let middle = wall - min(wall, (now - min(now, sentAt)) / 2)
-        let ahead = Int64(clamping: other) &- Int64(clamping: middle)
+    private mutating func noteClock(of index: Int, _ other: WallTime, sentAt: MonotonicTime) {
+        let middle = wall.earlier(by: now.milliseconds(since: sentAt) / 2)
+        let ahead = Int64(clamping: other.milliseconds) &- Int64(clamping: middle.milliseconds)
         let wasOff = peers[index].clockAhead.magnitude > UInt64(Self.clockMilliseconds)
         peers[index].clockAhead = ahead
         if !wasOff, ahead.magnitude > UInt64(Self.clockMilliseconds) {
@@ -119,7 +120,7 @@ extension ReplicationCoordinator {
                 incarnation: incarnation,
                 knownProcess: peers[index].process,
                 knownChange: peers[index].knownChange,
-                wallMilliseconds: wall
+                wallMilliseconds: wall.milliseconds
             )
             actions.append(.askForGrant(node: peers[index].name, request))
         }
@@ -132,7 +133,7 @@ extension ReplicationCoordinator {
             isGranted: false,
             views: [],
             change: changeCount,
-            wallMilliseconds: wall,
+            wallMilliseconds: wall.milliseconds,
             hasRoom: true
         )
         response.isLeaving = isLeaving
@@ -157,7 +158,7 @@ extension ReplicationCoordinator {
         guard process != peers[index].process else { return }
         peers[index].process = process
         peers[index].knownChange = 0
-        peers[index].stuckUntil = 0
+        peers[index].stuckUntil = .zero
         markShards(of: peers[index].name)
     }
 

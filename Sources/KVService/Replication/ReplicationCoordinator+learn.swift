@@ -1,3 +1,4 @@
+import KVCore
 import KVRegistry
 import KVSharding
 
@@ -64,7 +65,7 @@ extension ReplicationCoordinator {
             replica.isInDoubt = false
             replica.mayHandOver = false
             replica.givenUp = []
-            if joined > 0, view.member(node) != nil, replica.memberSince == 0 {
+            if joined > 0, view.member(node) != nil, replica.memberSince == .zero {
                 replica.isComplete = true
                 replica.memberSince = now
             }
@@ -77,7 +78,7 @@ extension ReplicationCoordinator {
                 replica.primarySince = view.number
                 replica.gathered = []
                 replica.gathering = []
-                replica.gatherAt = 0
+                replica.gatherAt = .zero
             }
             replica.owesHandover = wasPrimary && !isNowPrimary && joined > 0
         }
@@ -107,10 +108,10 @@ extension ReplicationCoordinator {
             // Where the shard began empty there is nothing to copy.
             next.isComplete = joined > 0 && view.began == joined
             if hasFailed {
-                let wasLong = old.memberSince > 0 && now > old.memberSince + times.rejoin.upperBound
+                let wasLong = old.memberSince > .zero && now > old.memberSince + times.rejoin.upperBound
                 next.joinPause =
                     wasLong ? 0 : min(times.rejoin.upperBound, max(times.rejoin.lowerBound, 2 * old.joinPause))
-                next.joinAt = wasLong ? 0 : now + next.joinPause
+                next.joinAt = wasLong ? .zero : now + next.joinPause
             } else {
                 next.joinPause = old.joinPause
             }

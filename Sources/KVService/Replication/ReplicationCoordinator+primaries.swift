@@ -1,3 +1,4 @@
+import KVCore
 import KVSharding
 
 /// Spreads the primaries as the map lists them (S7): a write costs its primary most.

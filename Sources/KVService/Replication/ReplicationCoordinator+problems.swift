@@ -1,3 +1,4 @@
+import KVCore
 import KVSharding
 import KVWire
 
@@ -19,7 +20,9 @@ extension ReplicationCoordinator {
     private func lossLines(within milliseconds: UInt64) -> [String] {
         var shards: [RecordLoss: [Int]] = [:]
         for replica in replicas {
-            guard let loss = replica.view?.loss, wall - min(wall, loss.wallMilliseconds) <= milliseconds else {
+            guard let loss = replica.view?.loss,
+                wall.milliseconds(since: WallTime(milliseconds: loss.wallMilliseconds)) <= milliseconds
+            else {
                 continue
             }
             shards[RecordLoss(nodes: loss.nodes, disks: loss.disks), default: []].append(replica.shard)
@@ -74,7 +77,7 @@ extension ReplicationCoordinator {
 
     /// The clock that differs from most others is the wrong one. With two nodes, that cannot be decided.
     private var clockProblems: [String] {
-        let others = peers.filter { map?.nodes[$0.name] != nil && $0.contactAt > 0 && !$0.isReported }
+        let others = peers.filter { map?.nodes[$0.name] != nil && $0.contactAt > .zero && !$0.isReported }
         let clocks = ([(name: node, ahead: Int64(0))] + others.map { ($0.name, $0.clockAhead) }).sorted {
             $0.ahead < $1.ahead
         }

@@ -1,3 +1,4 @@
+import KVCore
 import KVSharding
 import KVWire
 
@@ -34,9 +35,9 @@ extension ReplicationCoordinator {
         )
         if published[shard - 1] == publication { return }
         // The old lease came from other replicas, so it is not valid in this view.
-        leases[shard - 1] = 0
+        leases[shard - 1] = .zero
         hasNewGrants = true
-        actions.append(.lease(shard, until: 0))
+        actions.append(.lease(shard, until: .zero))
         published[shard - 1] = publication
         actions.append(.publish(shard, publication))
     }
@@ -53,17 +54,17 @@ extension ReplicationCoordinator {
         }
     }
 
-    private func leaseEnd(_ replica: Replica) -> UInt64 {
+    private func leaseEnd(_ replica: Replica) -> MonotonicTime {
         guard let view = replica.view, view.member(node) != nil, view.recovering.isEmpty,
             !replica.dropping.contains(node), !isReplaced
-        else { return 0 }
+        else { return .zero }
         if view.replicas.count == 1 { return ShardTable.alone }
-        if ablations.contains(.lease) { return ShardTable.alone - 1 }
-        var until = UInt64.max
+        if ablations.contains(.lease) { return ShardTable.alone.earlier(by: 1) }
+        var until = MonotonicTime.max
         for other in view.replicas where other.node != node {
             let index = peerIndex[other.node]!
             // A grant from a second process of that node does not count, because the replica's process may still run.
-            guard peers[index].grantingProcess == other.process || ablations.contains(.twins) else { return 0 }
+            guard peers[index].grantingProcess == other.process || ablations.contains(.twins) else { return .zero }
             until = min(until, peers[index].grantUntil)
         }
         precondition(until <= now + times.held, "R7: no grant counts from a time that is still to come")

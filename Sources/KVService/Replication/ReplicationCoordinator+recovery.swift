@@ -1,3 +1,4 @@
+import KVCore
 import KVSharding
 
 /// The next view of a shard whose members have all lost their memory (R10).
@@ -60,7 +61,7 @@ extension ReplicationCoordinator {
         ShardView.Loss(
             nodes: view.members.map(\.node).sorted(),
             disks: next.recovering.map(\.node).sorted(),
-            wallMilliseconds: wall
+            wallMilliseconds: wall.milliseconds
         )
     }
 
@@ -117,7 +118,7 @@ extension ReplicationCoordinator {
 
     /// All nodes that the map wants and that are there begin together, with nothing.
     func emptyView(after view: ShardView?, _ wanted: [String]) -> ShardView {
-        let number = view.map { $0.number + 1 } ?? ShardView.firstNumber(wallMilliseconds: wall)
+        let number = view.map { $0.number + 1 } ?? ShardView.firstNumber(wallMilliseconds: wall.milliseconds)
         let members = wanted.compactMap { name -> ShardView.Replica? in
             guard name == node || isInContact(name), let registration = registrations[name] else { return nil }
             return ShardView.Replica(

@@ -15,13 +15,13 @@ struct ReplicationCoordinator: Sendable {
         var node: NodeRegistration
         /// The entry's revision.
         var incarnation: UInt64
-        var learnedAt: UInt64
+        var learnedAt: MonotonicTime
     }
 
     let node: String
     let process: UInt64
     let times: ReplicationTimes
-    let startedAt: UInt64
+    let startedAt: MonotonicTime
     let ablations: Ablations
 
     /// This process's registration; 0 = it has none yet, and takes part in nothing.
@@ -56,21 +56,21 @@ struct ReplicationCoordinator: Sendable {
     var changing: Set<Int> = []
     var proposed: [(shard: Int, view: ShardView)] = []
     var isProposing = false
-    var proposeAt: UInt64 = 0
+    var proposeAt = MonotonicTime.zero
     var hasRegistryFailed = false
     var published: [Publication?]
-    var leases: [UInt64]
+    var leases: [MonotonicTime]
     var hasNewGrants = false
     var copyCount = 0
-    var findEndedAt: UInt64 = 0
-    var spreadAt: UInt64 = 0
+    var findEndedAt = MonotonicTime.zero
+    var spreadAt = MonotonicTime.zero
 
     /// The step's time, by the steady clock and by the wall clock.
-    var now: UInt64
-    var wall: UInt64 = 0
-    var tickedAt: UInt64
+    var now: MonotonicTime
+    var wall = WallTime.zero
+    var tickedAt: MonotonicTime
     /// When this process last resumed after a stall. Other nodes do not count as silent during the stall.
-    var awakeAt: UInt64
+    var awakeAt: MonotonicTime
     var actions: [ReplicationAction] = []
 
     /// Copies at a time.
@@ -84,7 +84,7 @@ struct ReplicationCoordinator: Sendable {
         shardCount: Int,
         times: ReplicationTimes,
         ablations: Ablations = [],
-        now: UInt64
+        now: MonotonicTime
     ) {
         self.node = node
         self.process = process
@@ -96,10 +96,10 @@ struct ReplicationCoordinator: Sendable {
         awakeAt = now
         replicas = (1...shardCount).map { Replica(shard: $0) }
         published = Array(repeating: nil, count: shardCount)
-        leases = Array(repeating: 0, count: shardCount)
+        leases = Array(repeating: .zero, count: shardCount)
     }
 
-    mutating func step(_ input: ReplicationInput, now: UInt64, wall: UInt64) -> [ReplicationAction] {
+    mutating func step(_ input: ReplicationInput, now: MonotonicTime, wall: WallTime) -> [ReplicationAction] {
         self.now = max(self.now, now)
         self.wall = wall
         // R8: a stalled process could not hear the others. Any input may be the first after a stall.

@@ -1,3 +1,4 @@
+import KVCore
 import KVRegistry
 import KVSharding
 package import KVWire
@@ -13,7 +14,7 @@ enum ReplicationInput: Sendable {
     /// Another node asks for a grant; answered by an action of the same step.
     case heartbeat(HeartbeatRequest)
     /// The outcome of this node's own heartbeat, and when it was sent.
-    case heartbeatEnded(node: String, sentAt: UInt64, Result<HeartbeatResponse, RPCError>)
+    case heartbeatEnded(node: String, sentAt: MonotonicTime, Result<HeartbeatResponse, RPCError>)
     /// Processes that the system knows to have ended.
     case ended(Set<UInt64>)
     /// The copy for the replica that joined in this view has ended.
@@ -45,7 +46,7 @@ enum ReplicationAction: Sendable {
     /// After this action, no request uses the old state.
     case publish(Int, Publication)
     /// The end of a shard's lease. Until then, reads need no other replica.
-    case lease(Int, until: UInt64)
+    case lease(Int, until: MonotonicTime)
     case answerHeartbeat(HeartbeatResponse)
     case answerRecover(RecoverResponse)
     case report(ReplicationEvent)

@@ -6,7 +6,7 @@ import KVWire
 struct Exchange {
     let request: UnsafePointer<RequestFrame>
     /// The monotonic clock, in milliseconds.
-    let now: UInt64
+    let now: MonotonicTime
     unowned(unsafe) let output: OutputBuffer
 
     var id: UInt32 { request.pointee.requestID }
@@ -34,7 +34,7 @@ extension NodeHandler {
         meter.count(exchange.request.pointee.method)
         if let refusal { refuse(refusal, exchange) }
         // Without output it is answered later.
-        if start > 0, exchange.output.count > before { meter.time(exchange.request.pointee.method, since: start) }
+        if start != .zero, exchange.output.count > before { meter.time(exchange.request.pointee.method, since: start) }
     }
 
     @inline(never)
@@ -49,7 +49,7 @@ extension NodeHandler {
         frames.error(exchange.id, error, to: exchange.output)
     }
 
-    func beginCold(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {
+    func beginCold(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
         do throws(RPCError) {
             guard let method = coldMethods[request.method] else {
                 throw Refusal.unknownMethod.error(method: request.method, node: node)
@@ -70,7 +70,7 @@ extension NodeHandler {
     /// Hands a Get, Set, Delete or GetShardContents to the forwarder.
     /// - Parameter answerBytes: the size that its answer will probably have.
     @inline(never)
-    func forward(_ request: RequestFrame, of shard: Int, answerBytes: Int = 0, now: UInt64) -> Refusal? {
+    func forward(_ request: RequestFrame, of shard: Int, answerBytes: Int = 0, now: MonotonicTime) -> Refusal? {
         guard node.directory.view(of: shard)?.members.isEmpty != true else { return .notHosted(shard: shard) }
         let (bytes, forwarder) = (request.payload.count + answerBytes, node.forwarder)
         guard forwarder.hasRoom(for: bytes) else { return .overloaded }
@@ -110,7 +110,7 @@ extension NodeHandler {
     private static var defaultTimeout: UInt64 { 5000 }
 
     @inline(__always)
-    func deadline(of request: RequestFrame, now: UInt64) -> UInt64 {
+    func deadline(of request: RequestFrame, now: MonotonicTime) -> MonotonicTime {
         let timeout = UInt64(request.timeoutMilliseconds)
         return now + (timeout == 0 ? Self.defaultTimeout : min(timeout, longestCall))
     }

@@ -1,4 +1,4 @@
-import KVCore
+package import KVCore
 import KVWire
 
 /// Holds answers. At the end of each pass of the event loop, releases the committed ones and sends the streams.
@@ -32,7 +32,7 @@ extension NodeHandler {
         until version: Version,
         _ need: HeldAnswers.Need,
         named: CallID = .none,
-        now: UInt64
+        now: MonotonicTime
     ) {
         let answer = HeldAnswers.Held(
             version: version,
@@ -51,7 +51,7 @@ extension NodeHandler {
         output.truncate(to: start)
     }
 
-    package func endPass(now: UInt64) -> Int {
+    package func endPass(now: MonotonicTime) -> Int {
         inbox.take(into: &dueShards)
         if now >= deadlineCheckAt { findHeldAnswers(now: now) }
         // A visit may add a shard.
@@ -63,17 +63,17 @@ extension NodeHandler {
         dueShards.removeAll(keepingCapacity: true)
         let dueAt = min(sender?.send(now: now) ?? .max, held.pointee.count > 0 ? deadlineCheckAt : .max)
         if !dueShards.isEmpty { return 0 }
-        return dueAt == .max ? .max : Int(dueAt - min(dueAt, now))
+        return dueAt == .max ? .max : Int(dueAt.milliseconds(since: now))
     }
 
     @inline(never)
-    private func findHeldAnswers(now: UInt64) {
+    private func findHeldAnswers(now: MonotonicTime) {
         deadlineCheckAt = now + Self.deadlineCheckPeriod
         guard held.pointee.count > 0 else { return }
         for shard in 1...table.shardCount where held.pointee.isHolding(for: shard) { look(at: shard) }
     }
 
-    private func visit(_ shard: Int, now: UInt64) {
+    private func visit(_ shard: Int, now: MonotonicTime) {
         let isHolding = held.pointee.isHolding(for: shard)
         let progress = withStream(shard) { stream in
             stream.loops.noteLook(by: loopBit)
@@ -84,7 +84,7 @@ extension NodeHandler {
         guard isHolding else { return }
         held.pointee.release(shard, by: progress, now: now) { answer, outcome, frame, request in
             guard case .ready = outcome else { return fail(answer, outcome, of: shard, request, now: now) }
-            if answer.start > 0 { meter.time(Method(rawValue: answer.method), since: answer.start) }
+            if answer.start != .zero { meter.time(Method(rawValue: answer.method), since: answer.start) }
             answers.sendFromLoop(frame, to: answer.connection)
         }
     }
@@ -95,7 +95,7 @@ extension NodeHandler {
         _ outcome: HeldAnswers.Outcome,
         of shard: Int,
         _ request: UnsafeRawBufferPointer,
-        now: UInt64
+        now: MonotonicTime
     ) {
         let method = Method(rawValue: answer.method)
         var address = ReplyAddress(answers: answers, connection: answer.connection, requestID: answer.requestID)

@@ -108,7 +108,7 @@ extension NodeHandler {
             value: get.pointee.metadata_only != 0 ? nil : record.value,
             wasFound: true,
             ttlMillisecondsRemaining: withMetadata
-                ? TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: exchange.now) : 0,
+                ? TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: exchange.now.milliseconds) : 0,
             version: withMetadata ? record.version : .none,
             to: exchange.output
         )
@@ -118,5 +118,5 @@ extension NodeHandler {
 extension RecordView {
     /// It is a value whose deadline has passed.
     @inline(__always)
-    func isExpired(at now: UInt64) -> Bool { TimeToLive.isExpired(deadline: expiresAt, now: now) }
+    func isExpired(at now: MonotonicTime) -> Bool { TimeToLive.isExpired(deadline: expiresAt, now: now.milliseconds) }
 }

@@ -88,7 +88,7 @@ extension NodeHandler {
     private static var prefetchedCount: Int { 32 }
 
     /// S7: it takes on the new primary's view first, so no earlier primary adds to the tail afterwards.
-    func gather(_ request: GatherRequest, now: UInt64) throws(RPCError) -> GatherResponse {
+    func gather(_ request: GatherRequest, now: MonotonicTime) throws(RPCError) -> GatherResponse {
         try node.check(shard: request.shard)
         node.take(views: request.views)
         let entries = withStream(request.shard) { stream -> [UInt8]? in
@@ -101,6 +101,6 @@ extension NodeHandler {
         }
         guard let entries else { throw node.directory.notReady(request.shard) }
         if entries.isEmpty { node.step(.handedOver(shard: request.shard, view: request.view)) }
-        return GatherResponse(entries: entries, now: now)
+        return GatherResponse(entries: entries, now: now.milliseconds)
     }
 }

@@ -54,7 +54,7 @@ extension NodeHandler {
             guard held.pointee.bytes(of: shard, need) < stream.settings.shareBytes else { return .refused(.overloaded) }
             if isNamedHere {
                 write.isNamedHere = true
-                let began = max(stream.settings.wall(at: context.now), stream.calls.floor &+ 1)
+                let began = max(stream.settings.wall(at: context.now).milliseconds, stream.calls.floor &+ 1)
                 write.call = held.pointee.nameCall(of: shard, need, began: began)
             }
             let execution = stream.execute(write, diskRefusal: diskRefusal(write, options, in: stream), context)

@@ -1,4 +1,4 @@
-import KVCore
+package import KVCore
 import KVLog
 import KVSharding
 import KVStorage
@@ -38,18 +38,18 @@ package final class NodeHandler: RequestHandler {
     @exclusivity(unchecked) private(set) var sender: StreamSender?
     /// The shards that this loop looks at before its pass ends.
     @exclusivity(unchecked) var dueShards: [Int] = []
-    @exclusivity(unchecked) var deadlineCheckAt: UInt64 = 0
+    @exclusivity(unchecked) var deadlineCheckAt = MonotonicTime.zero
     /// Memory for the next answer to a Store.
     @exclusivity(unchecked) var spareBytes: [UInt8] = []
 
     @exclusivity(unchecked) package internal(set) var lateCount = 0
     @exclusivity(unchecked) package internal(set) var lateBytes = 0
-    /// When the batch began, if its answers are timed; otherwise 0.
-    @exclusivity(unchecked) var batchStart: UInt64 = 0
+    /// When the batch began, if its answers are timed; otherwise `.zero`.
+    @exclusivity(unchecked) var batchStart = StopwatchTime.zero
 
     var sweeper = Sweeper()
-    var sweepDueAt: UInt64 = 0
-    var trimAt: UInt64 = 0
+    var sweepDueAt = MonotonicTime.zero
+    var trimAt = MonotonicTime.zero
 
     /// Connections of other servers.
     var peers: Set<UInt64> = []
@@ -79,7 +79,7 @@ package final class NodeHandler: RequestHandler {
     }
 
     @inline(__always)
-    func context(_ now: UInt64) -> StreamContext { StreamContext(now: now, appender: appender) }
+    func context(_ now: MonotonicTime) -> StreamContext { StreamContext(now: now, appender: appender) }
 
     /// Where the answer to a request goes that comes later; once for each.
     func address(of request: RequestFrame) -> ReplyAddress {
@@ -93,7 +93,7 @@ package final class NodeHandler: RequestHandler {
 
     package func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         outputLimit: Int,
         output: OutputBuffer
     ) -> Int {
@@ -110,18 +110,18 @@ package final class NodeHandler: RequestHandler {
         return answered
     }
 
-    package func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {
+    package func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
         let start = meter.beginBatch()
         (batchStart, lateBytes) = (start, 0)
         meter.count(request.method)
         let rest = withStores { beginCold(request, now: now, output: output) }
-        if start > 0 && rest == nil && output.count > 0 { meter.time(request.method, since: start) }
+        if start != .zero && rest == nil && output.count > 0 { meter.time(request.method, since: start) }
         return rest
     }
 
     package func handleEach(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         output: OutputBuffer,
         answered: (_ index: Int, _ lateBytes: Int) -> Void
     ) {
@@ -140,9 +140,9 @@ package final class NodeHandler: RequestHandler {
         }
     }
 
-    package func hello(connection: UInt64, now: UInt64) -> Hello {
+    package func hello(connection: UInt64, now: MonotonicTime) -> Hello {
         var hello = Hello(
-            serverTimeMilliseconds: now,
+            serverTimeMilliseconds: now.milliseconds,
             limits: node.limits,
             node: node.name,
             serverVersion: node.serverVersion,

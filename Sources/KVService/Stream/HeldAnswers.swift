@@ -20,9 +20,9 @@ struct HeldAnswers: ~Copyable {
         var generation: UInt64
         var connection: UInt64
         /// When its caller stops waiting.
-        var deadline: UInt64
-        /// When its batch began, if its answers are timed; otherwise 0.
-        var start: UInt64
+        var deadline: MonotonicTime
+        /// When its batch began, if its answers are timed; otherwise `.zero`.
+        var start: StopwatchTime
         /// The id that this node gave to a write without one. The request is kept then, so that it can be repeated.
         var namedCall = CallID.none
         var requestID: UInt32
@@ -117,7 +117,7 @@ struct HeldAnswers: ~Copyable {
     mutating func release(
         _ shard: Int,
         by progress: StreamProgress,
-        now: UInt64,
+        now: MonotonicTime,
         _ body: (Held, Outcome, _ frame: UnsafeRawBufferPointer, _ request: UnsafeRawBufferPointer) -> Void
     ) {
         for index in 0..<Self.needCount {

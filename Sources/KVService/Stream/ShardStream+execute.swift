@@ -52,7 +52,7 @@ extension ShardStream {
         var header = nextHeader(call: write.call, flags: write.isDurable ? .durable : [])
         var record: StreamEntry.Record? = write.record
         if write.ttlMilliseconds > 0 {
-            let deadline = TimeToLive.deadline(ttlMilliseconds: write.ttlMilliseconds, now: context.now)
+            let deadline = TimeToLive.deadline(ttlMilliseconds: write.ttlMilliseconds, now: context.now.milliseconds)
             record?.deadline = min(deadline, TimeToLive.latest)
         }
         if write.record.kind != .live || write.ifAbsent || !write.ifVersion.isNone {
@@ -102,7 +102,8 @@ extension ShardStream {
     /// Why this replica takes no new call now.
     @inline(__always)
     func refusal(of write: Write, _ context: StreamContext) -> Refusal? {
-        if write.call.began > settings.wall(at: context.now) &+ CallTimes.ahead, write.call.began - 1 > calls.floor {
+        let wall = settings.wall(at: context.now)
+        if write.call.began > wall.milliseconds &+ CallTimes.ahead, write.call.began - 1 > calls.floor {
             return .tooOld(floor: calls.floor)
         }
         if !hasEnoughMembers { return .notReady(shard: shard) }
@@ -115,12 +116,15 @@ extension ShardStream {
     var hasRoom: Bool { tail.count < settings.shareBytes && (last.count < .max - 1 << 24 || last.view < view) }
 
     /// The version of a key's value; none if it has no value, or one whose deadline has passed.
-    func value(of key: UnsafeRawBufferPointer, _ place: KeyPlace, now: UInt64) -> (version: Version, isExpired: Bool) {
+    func value(of key: UnsafeRawBufferPointer, _ place: KeyPlace, now: MonotonicTime) -> (
+        version: Version, isExpired: Bool
+    ) {
         guard let stripe = store?.stripe(place.hash) else { return (.none, false) }
         stripe.lock()
         defer { stripe.unlock() }
         guard let record = stripe.find(key, hash: place.hash), record.kind == .live else { return (.none, false) }
-        return TimeToLive.isExpired(deadline: record.expiresAt, now: now) ? (.none, true) : (record.version, false)
+        return TimeToLive.isExpired(deadline: record.expiresAt, now: now.milliseconds)
+            ? (.none, true) : (record.version, false)
     }
 
     // MARK: Entries without a call
@@ -133,7 +137,8 @@ extension ShardStream {
         // Without its table the shard cannot tell which calls have taken effect: it refuses all that may be under way.
         let hasLostCalls = publication.isAfterLoss && last.count == 0 && keeps(.lossFloor)
         replayWitnessed(context)
-        append(flags: .opening, floor: hasLostCalls ? settings.wall(at: context.now) + CallTimes.afterLoss : 0, context)
+        let floor = hasLostCalls ? settings.wall(at: context.now) + CallTimes.afterLoss : .zero
+        append(flags: .opening, floor: floor.milliseconds, context)
     }
 
     /// Ends the values of those keys whose deadlines have passed.
@@ -167,7 +172,7 @@ extension ShardStream {
         var bytes: [UInt8] = []
         bytes.append(bytesOf: header)
         bytes += records
-        let shift = ClockShift(theirs: context.now, ours: context.now)
+        let shift = ClockShift(theirs: context.now.milliseconds, ours: context.now)
         bytes.withUnsafeBytes { apply(StreamEntry(start: $0.baseAddress!), shift: shift, context) }
         replicate()
     }

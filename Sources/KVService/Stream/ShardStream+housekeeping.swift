@@ -5,7 +5,7 @@ import Synchronization
 struct Housekeeping {
     /// The primary's call table at one moment.
     struct CallSample {
-        let at: UInt64
+        let at: MonotonicTime
         let newestBegan: UInt64
         let last: Version
     }
@@ -41,7 +41,7 @@ extension ShardStream {
             guard context.now >= sample.at + retention, sample.last <= acknowledged, hasRoom else { return }
             // S5. A client whose clock is ahead must not lift the floor above the calls of the others.
             let wall = settings.wall(at: context.now)
-            let floor = min(sample.newestBegan, wall - min(wall, retention))
+            let floor = min(sample.newestBegan, wall.earlier(by: retention).milliseconds)
             if floor > calls.floor { append(floor: floor, context) }
         }
         housekeeping.calls =

@@ -8,7 +8,7 @@ struct WitnessedSets {
         let request: SetRequest
         let hash: UInt64
         /// When the replica passes it to the primary itself.
-        var passAt: UInt64
+        var passAt: MonotonicTime
 
         var bytes: Int { request.key.count + request.value.count }
     }
@@ -65,7 +65,7 @@ extension ShardStream {
     }
 
     /// S11: the Sets that the stream has not brought in time, each client's in order. They are due again at `retryAt`.
-    mutating func overdueSets(now: UInt64, retryAt: UInt64) -> [SetRequest] {
+    mutating func overdueSets(now: MonotonicTime, retryAt: MonotonicTime) -> [SetRequest] {
         var overdue: [SetRequest] = []
         for index in witnessed.sets.indices where witnessed.sets[index].passAt <= now {
             witnessed.sets[index].passAt = retryAt

@@ -6,8 +6,7 @@ import Synchronization
 
 /// What a step of a stream needs from the thread that runs it.
 struct StreamContext {
-    /// The monotonic clock, in milliseconds.
-    let now: UInt64
+    let now: MonotonicTime
     /// The thread's way into the log; nil = the node has none. The node keeps it alive.
     let appender: Unmanaged<LogAppender>?
 }
@@ -26,8 +25,8 @@ final class StreamSettings: Sendable {
     let callBytes = Atomic(0)
     /// The size at which a message between nodes ends, unless its only entry is larger.
     let messageBytes: Int
-    /// How far the wall clock is ahead of the monotonic one, modulo 2^64.
-    let wallAhead = Atomic<UInt64>(0)
+    /// Follows the wall clock at each tick.
+    let clockOffset = ClockOffset()
 
     init(pool: MemoryPool, log: NodeLog?, ablations: Ablations, seed: UInt64, shardCount: Int, limits: Limits) {
         self.pool = pool
@@ -42,8 +41,8 @@ final class StreamSettings: Sendable {
 
     var hasRoomForCalls: Bool { callBytes.load(ordering: .relaxed) < maxCallBytes }
 
-    /// The wall clock at a moment of the monotonic one, in milliseconds since 1970.
-    func wall(at now: UInt64) -> UInt64 { now &+ wallAhead.load(ordering: .relaxed) }
+    /// The wall clock at a moment of the monotonic one.
+    func wall(at now: MonotonicTime) -> WallTime { clockOffset.wall(at: now) }
 }
 
 /// One node's replica of one shard, as a state machine without I/O: the rules S1 to S12 of docs/replication.md.
@@ -303,7 +302,7 @@ extension StreamSettings {
             expiresAt: record.deadline,
             kind: record.kind,
             ignoresLimit: ignoresLimit,
-            now: context.now
+            now: context.now.milliseconds
         )
         stripe.unlock()
         switch outcome {
@@ -312,12 +311,12 @@ extension StreamSettings {
         // An earlier copy of the same record may not have reached the disk.
         case .stored, .unchanged:
             guard let appender = context.appender, let log else { return true }
-            let deadline = log.byWallClock(record.deadline)
+            let deadline = log.byWallClock(MonotonicTime(milliseconds: record.deadline))
             let logged = LogRecord(
                 key: record.key,
                 value: record.value,
                 version: version,
-                deadline: deadline,
+                deadline: deadline.milliseconds,
                 kind: record.kind
             )
             appender._withUnsafeGuaranteedRef { _ = $0.append(logged) }

@@ -153,10 +153,13 @@ struct DiskPosition: BitwiseCopyable {
 /// Turns deadlines by another node's monotonic clock into deadlines by this node's. They become later by the time in
 /// transit, and never earlier.
 struct ClockShift {
+    /// The other node's clock, as it came on the wire.
     let theirs: UInt64
-    let ours: UInt64
+    let ours: MonotonicTime
 
     func convert(_ deadline: UInt64) -> UInt64 {
-        deadline == 0 ? 0 : min(TimeToLive.latest, ours + min(TimeToLive.latest, deadline - min(deadline, theirs)))
+        if deadline == 0 { return 0 }
+        let remaining = min(TimeToLive.latest, deadline - min(deadline, theirs))
+        return min(TimeToLive.latest, (ours + remaining).milliseconds)
     }
 }

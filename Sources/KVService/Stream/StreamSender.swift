@@ -27,13 +27,13 @@ final class StreamSender: @unchecked Sendable {
         var lastRuns: [Int: UInt64] = [:]
         /// Shards whose commit it has not been sent, and when that goes alone.
         var commits: [Int] = []
-        var commitsDueAt = UInt64.max
+        var commitsDueAt = MonotonicTime.max
         /// After a failure the followers at this node are asked again at `retryAt`, after a pause that grows.
         var pause: UInt64 = 0
-        var retryAt: UInt64 = 0
+        var retryAt = MonotonicTime.zero
         /// The pauses in a row. A success counts only if it stores entries, or if nothing fails for a while.
         var failureCount = 0
-        var failedAt: UInt64 = 0
+        var failedAt = MonotonicTime.zero
     }
 
     private unowned(unsafe) let handler: NodeHandler
@@ -43,7 +43,7 @@ final class StreamSender: @unchecked Sendable {
     /// Shards whose own disk has to flush.
     @exclusivity(unchecked) private var flushes: [ShardFlush] = []
     /// No link has anything to do before this time.
-    @exclusivity(unchecked) private var dueAt = UInt64.max
+    @exclusivity(unchecked) private var dueAt = MonotonicTime.max
 
     private static let maxInFlight = 16
     /// S3: how long a commit waits for a Store to travel with, in milliseconds. The clock counts whole ones.
@@ -60,11 +60,11 @@ final class StreamSender: @unchecked Sendable {
     }
 
     /// Takes from a stream what its followers have to be sent. The shard is locked.
-    func collect(from stream: inout ShardStream, now: UInt64) {
+    func collect(from stream: inout ShardStream, now: MonotonicTime) {
         guard stream.role.isPrimary else { return }
         if stream.flushWanted > stream.flushAsked {
             flushes.append(stream.beginFlush())
-            dueAt = 0
+            dueAt = .zero
         }
         for index in stream.followers.indices {
             let link = stream.followers[index].link ?? link(to: stream.followers[index].node)
@@ -72,12 +72,14 @@ final class StreamSender: @unchecked Sendable {
             if !collect(from: &stream, for: index, into: &links[link], now: now) {
                 links[link].blocked.insert(stream.shard)
             }
-            dueAt = 0
+            dueAt = .zero
         }
     }
 
     /// False = the link cannot take all of it now.
-    private func collect(from stream: inout ShardStream, for index: Int, into link: inout Link, now: UInt64) -> Bool {
+    private func collect(from stream: inout ShardStream, for index: Int, into link: inout Link, now: MonotonicTime)
+        -> Bool
+    {
         let room = stream.settings.messageBytes - link.entries.runs.count - link.viewBytes - MemoryLayout<Run>.size
         let maySend = link.entries.inFlight < Self.maxInFlight && room > 0
         switch stream.followers[index].state {
@@ -127,12 +129,12 @@ final class StreamSender: @unchecked Sendable {
     /// Sends what was collected.
     /// - Returns: when it has to be called again at the latest.
     @inline(__always)
-    func send(now: UInt64) -> UInt64 {
+    func send(now: MonotonicTime) -> MonotonicTime {
         if now >= dueAt { sendDue(now: now) }
         return dueAt
     }
 
-    private func sendDue(now: UInt64) {
+    private func sendDue(now: MonotonicTime) {
         dueAt = .max
         if !flushes.isEmpty { node.flush(exchange(&flushes, with: [])) {} }
         for index in links.indices {
@@ -148,9 +150,9 @@ final class StreamSender: @unchecked Sendable {
                 if !links[index].lastRuns.isEmpty { links[index].lastRuns = [:] }
                 continue
             }
-            if wasFull || links[index].retryAt != 0 && now >= links[index].retryAt { unblock(index) }
+            if wasFull || links[index].retryAt != .zero && now >= links[index].retryAt { unblock(index) }
             if now >= links[index].retryAt {
-                links[index].retryAt = 0
+                links[index].retryAt = .zero
             } else {
                 dueAt = min(dueAt, links[index].retryAt)
             }
@@ -178,8 +180,8 @@ final class StreamSender: @unchecked Sendable {
         handler.dueShards.insert(contentsOf: shards, at: 0)
     }
 
-    private func send(on link: Int, flushes: Bool, now: UInt64) {
-        var request = StoreRequest(runs: [], now: now, flushes: flushes)
+    private func send(on link: Int, flushes: Bool, now: MonotonicTime) {
+        var request = StoreRequest(runs: [], now: now.milliseconds, flushes: flushes)
         if flushes {
             request.runs = exchange(&links[link].flushes.runs, with: [])
             links[link].flushes.inFlight += 1
@@ -221,7 +223,7 @@ final class StreamSender: @unchecked Sendable {
                 if position.view != run.view || position.last < run.sent { hasFailed = true }
             }
         }
-        dueAt = 0
+        dueAt = .zero
         guard hasFailed else {
             if hasStored { (links[link].pause, links[link].failureCount) = (0, 0) }
             if !links[link].blocked.isEmpty { unblock(link) }

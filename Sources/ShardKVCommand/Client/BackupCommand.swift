@@ -95,7 +95,7 @@ private final class BackupWriter {
     }
 
     func append(_ records: [ShardValue]) throws(CommandFailure) {
-        let now = SteadyClock.wallMilliseconds
+        let now = SteadyClock.wall.milliseconds
         for record in records {
             record.key.withUnsafeBytes { key in
                 record.value.withUnsafeBytes { value in

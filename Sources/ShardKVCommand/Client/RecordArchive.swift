@@ -36,7 +36,7 @@ struct RecordArchive {
     func read(part: Int, of count: Int, allowsDamage: Bool) throws(CommandFailure) -> (
         live: [Record], greatest: Version
     ) {
-        let now = SteadyClock.wallMilliseconds
+        let now = SteadyClock.wall.milliseconds
         let pool = MemoryPool(limitBytes: 0, hashSeed: .random(in: .min ... .max))
         let store = ShardStore(pool: pool, stripeCount: 8, bucketCount: 16)
         var faults: [String] = []

@@ -98,7 +98,7 @@ struct RestoreCommand: AsyncParsableCommand {
         if condition: WriteOptions.Condition
     ) async throws(ShardKVError) -> Bool {
         // Some of its time has passed while others were set.
-        let now = SteadyClock.wallMilliseconds
+        let now = SteadyClock.wall.milliseconds
         if record.deadline > 0, record.deadline <= now { return false }
         let left = min(record.deadline - min(record.deadline, now), UInt64(Int64.max))
         let ttl = record.deadline == 0 ? nil : Duration.milliseconds(left)

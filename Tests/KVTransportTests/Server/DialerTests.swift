@@ -77,7 +77,12 @@ struct DialerTests {
             self.answers = answers
         }
 
-        func handle(_ requests: UnsafeBufferPointer<RequestFrame>, now: UInt64, outputLimit: Int, output: OutputBuffer)
+        func handle(
+            _ requests: UnsafeBufferPointer<RequestFrame>,
+            now: MonotonicTime,
+            outputLimit: Int,
+            output: OutputBuffer
+        )
             -> Int
         {
             for request in requests {
@@ -94,15 +99,17 @@ struct DialerTests {
             return requests.count
         }
 
-        func endPass(now: UInt64) -> Int {
+        func endPass(now: MonotonicTime) -> Int {
             for (connection, frame) in exchange(&ready, with: []) {
                 frame.withUnsafeBytes { answers.sendFromLoop($0, to: connection) }
             }
             return .max
         }
 
-        func hello(connection: UInt64, now: UInt64) -> Hello { EchoHandler().hello(connection: connection, now: now) }
-        func maintain(now: UInt64) -> Int { 60_000 }
+        func hello(connection: UInt64, now: MonotonicTime) -> Hello {
+            EchoHandler().hello(connection: connection, now: now)
+        }
+        func maintain(now: MonotonicTime) -> Int { 60_000 }
     }
 
     private static let delete = DeleteRequest(key: [1])

@@ -28,7 +28,7 @@ struct LateAnswerTests {
 
         func handle(
             _ requests: UnsafeBufferPointer<RequestFrame>,
-            now: UInt64,
+            now: MonotonicTime,
             outputLimit: Int,
             output: OutputBuffer
         ) -> Int {
@@ -47,8 +47,8 @@ struct LateAnswerTests {
             return echo.handle(first, now: now, outputLimit: outputLimit, output: output)
         }
 
-        func hello(connection: UInt64, now: UInt64) -> Hello { echo.hello(connection: connection, now: now) }
-        func maintain(now: UInt64) -> Int { 20 }
+        func hello(connection: UInt64, now: MonotonicTime) -> Hello { echo.hello(connection: connection, now: now) }
+        func maintain(now: MonotonicTime) -> Int { 20 }
     }
 
     private func client(_ address: BoundAddress) throws -> TestClient {

@@ -1,10 +1,11 @@
+import KVCore
 import Testing
 
 @testable import KVServer
 
 /// When a loop refuses requests, on a clock that the test turns.
 @Suite struct LoadShedderTests {
-    private static let start: UInt64 = 1_000_000
+    private static let start = BusyTime(milliseconds: 1_000_000)
 
     /// However long a stall, what waited behind it is answered, but for those whose callers have left.
     @Test(arguments: [20, 200, 5000])

@@ -44,7 +44,7 @@ struct ServerClockTests {
 private final class SlowHandler: RequestHandler {
     final class Log: Sendable {
         let isHeld = Atomic(false)
-        let batches = Mutex<[(now: UInt64, endedAt: UInt64)]>([])
+        let batches = Mutex<[(now: MonotonicTime, endedAt: MonotonicTime)]>([])
     }
 
     private let log: Log
@@ -54,7 +54,7 @@ private final class SlowHandler: RequestHandler {
 
     func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         outputLimit: Int,
         output: OutputBuffer
     ) -> Int {
@@ -69,9 +69,15 @@ private final class SlowHandler: RequestHandler {
         return requests.count
     }
 
-    func hello(connection: UInt64, now: UInt64) -> Hello {
-        Hello(serverTimeMilliseconds: now, limits: Limits(), node: "n1", serverVersion: "1.0.0", mapEpoch: 7)
+    func hello(connection: UInt64, now: MonotonicTime) -> Hello {
+        Hello(
+            serverTimeMilliseconds: now.milliseconds,
+            limits: Limits(),
+            node: "n1",
+            serverVersion: "1.0.0",
+            mapEpoch: 7
+        )
     }
 
-    func maintain(now: UInt64) -> Int { 1000 }
+    func maintain(now: MonotonicTime) -> Int { 1000 }
 }

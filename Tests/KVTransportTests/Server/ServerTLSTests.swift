@@ -159,11 +159,12 @@ struct ServerTLSTests {
         #expect(workspace.mayStep(1))
         _ = workspace.didStep(1, of: session)
         // A step of 10 ms is followed by a pause of 5 ms, which ends earlier for a handshake that has begun.
-        let (start, millisecond) = (SteadyClock.nanoseconds + 1_000_000_000, 1_000_000 as UInt64)
+        let start = SteadyClock.stopwatch.later(byNanoseconds: 1_000_000_000)
+        func after(_ milliseconds: UInt64) -> StopwatchTime { start.later(byNanoseconds: milliseconds * 1_000_000) }
         #expect(workspace.mayStep(2, at: start))
-        workspace.endStep(of: 2, at: start + 10 * millisecond)
-        #expect([13, 14, 15].map { workspace.mayStep(1, at: start + $0 * millisecond) } == [false, true, true])
-        #expect([13, 14, 15].map { workspace.mayStep(3, at: start + $0 * millisecond) } == [false, false, true])
+        workspace.endStep(of: 2, at: after(10))
+        #expect([13, 14, 15].map { workspace.mayStep(1, at: after($0)) } == [false, true, true])
+        #expect([13, 14, 15].map { workspace.mayStep(3, at: after($0)) } == [false, false, true])
     }
 
     @Test func newConnectionsGetTheNewCertificate() async throws {

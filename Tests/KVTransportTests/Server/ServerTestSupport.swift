@@ -56,13 +56,13 @@ final class EchoHandler: RequestHandler {
         counters.loops.add(1, ordering: .relaxed)
     }
 
-    func begin(_ request: RequestFrame, now: UInt64, output: OutputBuffer) -> (any LongAnswer)? {
+    func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
         SteppedAnswer(request, counters: counters)
     }
 
     func handleEach(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         output: OutputBuffer,
         answered: (Int, Int) -> Void
     ) {
@@ -75,7 +75,7 @@ final class EchoHandler: RequestHandler {
 
     func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
-        now: UInt64,
+        now: MonotonicTime,
         outputLimit: Int,
         output: OutputBuffer
     ) -> Int {
@@ -129,11 +129,17 @@ final class EchoHandler: RequestHandler {
 
     var accessRevision: UInt64 { counters.isRevoked.load(ordering: .relaxed) ? 1 : 0 }
 
-    func hello(connection: UInt64, now: UInt64) -> Hello {
-        Hello(serverTimeMilliseconds: now, limits: Limits(), node: "n1", serverVersion: "1.0.0", mapEpoch: 7)
+    func hello(connection: UInt64, now: MonotonicTime) -> Hello {
+        Hello(
+            serverTimeMilliseconds: now.milliseconds,
+            limits: Limits(),
+            node: "n1",
+            serverVersion: "1.0.0",
+            mapEpoch: 7
+        )
     }
 
-    func maintain(now: UInt64) -> Int {
+    func maintain(now: MonotonicTime) -> Int {
         counters.maintenances.add(1, ordering: .relaxed)
         return 20
     }
@@ -152,7 +158,7 @@ final class SteppedAnswer: LongAnswer {
         self.counters = counters
     }
 
-    func step(now: UInt64, output: OutputBuffer) -> Bool {
+    func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
         if output.count == 0 { writer.beginFrame(in: output) }
         let part = [UInt8](repeating: UInt8(stepsLeft), count: 10_000)
         part.withUnsafeBytes { output.append($0) }

@@ -1,0 +1,17 @@
+import KVCore
+import Synchronization
+
+/// Converts this node's monotonic clock to a wall clock. Any thread may use it.
+struct ClockOffset: ~Copyable, Sendable {
+    /// How far the wall clock is ahead, in milliseconds, modulo 2^64.
+    private let ahead = Atomic<UInt64>(0)
+
+    /// Takes readings of both clocks at the same moment.
+    func set(wall: WallTime, at now: MonotonicTime) {
+        ahead.store(wall.milliseconds &- now.milliseconds, ordering: .relaxed)
+    }
+
+    func wall(at now: MonotonicTime) -> WallTime {
+        WallTime(milliseconds: now.milliseconds &+ ahead.load(ordering: .relaxed))
+    }
+}
