@@ -16,18 +16,10 @@ extension Node {
             )
         }
         return GetShardMapResponse(
-            json: json(of: map, epoch),
+            json: info.json(of: map, epoch: epoch),
             epoch: epoch,
             views: map.shards.compactMap { directory.view(of: $0) }.filter { $0.number > 0 }
         )
-    }
-
-    /// Made once for each map: a large one takes a while.
-    private func json(of map: ShardMap, _ epoch: UInt64) -> [UInt8] {
-        mapJSON.withLock { known in
-            if known.epoch != epoch || known.text.isEmpty { known = (epoch, Array(map.json().utf8)) }
-            return known.text
-        }
     }
 
     func view(_ request: GetViewRequest) throws(RPCError) -> View {

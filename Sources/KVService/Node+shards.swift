@@ -85,8 +85,7 @@ extension Node {
     func tickStreams() {
         let context = context
         table.settings.clockOffset.set(wall: surroundings.wall, at: context.now)
-        let keepsHouse = context.now >= housekeepingAt.load(ordering: .relaxed)
-        if keepsHouse { housekeepingAt.store(context.now + Housekeeping.period, ordering: .relaxed) }
+        let keepsHouse = upkeep.beginHousekeeping(now: context.now)
         for shard in 1...shardCount where table.store(shard) != nil {
             if table.gate(shard).pointee.hasWitnessed.load(ordering: .relaxed) { passOnOverdueSets(of: shard) }
             guard keepsHouse else { continue }

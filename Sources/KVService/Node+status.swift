@@ -14,20 +14,20 @@ extension Node {
     }
 
     func statusWithoutShards(now: MonotonicTime) -> GetStatusResponse {
-        let condition = condition.withLock { $0 }
+        let condition = info.condition.withLock { $0 }
         let (epoch, problems, notices) = replication.withLock { ($0.epoch, $0.problems, $0.notices) }
         var status = GetStatusResponse(
             node: name,
-            serverVersion: serverVersion,
+            serverVersion: info.serverVersion,
             mapEpoch: epoch,
             shardCount: shardCount,
-            uptimeMilliseconds: now.milliseconds(since: startedAt),
+            uptimeMilliseconds: now.milliseconds(since: info.startedAt),
             memoryBytes: UInt64(pool.allocatedBytes),
             memoryLimitBytes: UInt64(pool.limitBytes),
             mapError: condition.mapError,
             isDraining: condition.isDraining,
             cluster: cluster.name,
-            registry: registry,
+            registry: info.registry,
             problems: [condition.registryProblem, diskProblem].compactMap(\.self) + condition.securityProblems
                 + problems,
             notices: notices
@@ -37,11 +37,11 @@ extension Node {
     }
 
     package func setSecurityProblems(_ problems: [String]) {
-        condition.withLock { $0.securityProblems = problems.map { "\(name): \($0)" } }
+        info.condition.withLock { $0.securityProblems = problems.map { "\(name): \($0)" } }
     }
 
     /// What the node's connections hold, for its status.
-    package func setConnections(_ usage: ConnectionUsage) { condition.withLock { $0.connections = usage } }
+    package func setConnections(_ usage: ConnectionUsage) { info.condition.withLock { $0.connections = usage } }
 
     /// What this node does with a shard.
     package func state(of shard: Int) -> ShardState {
@@ -50,7 +50,7 @@ extension Node {
 
     /// Without the digest and what `measure` adds; nil = this node has nothing to do with the shard.
     func status(of shard: Int, now: MonotonicTime) -> ShardStatus? {
-        let copy = condition.withLock { $0.copies[shard] }
+        let copy = copies.progress(of: shard)
         return replication.withLock { coordinator in
             let replica = coordinator.replicas[shard - 1]
             let state = coordinator.state(of: replica)

@@ -19,39 +19,26 @@ package final class Node: Sendable {
     package let pool: MemoryPool
     /// The number of buckets in each store's digests.
     let bucketCount: Int
-    package let serverVersion: String
-    /// Where the views are kept, for the status.
-    package let registry: String
-    let startedAt: MonotonicTime
     let times: ReplicationTimes
     let ablations: Ablations
-    let copyOptions: CopyOptions
 
     /// Nil = the node keeps its records in memory only.
     let log: NodeLog?
-    /// How long the disks of other replicas have been behind their memory, in milliseconds.
-    let othersUnflushed = Atomic<UInt64>(0)
     let surroundings: any Surroundings
-    let secret: ClusterSecret
-    /// The challenge with which other servers prove their membership, together with the connection's number.
-    let challenge: [UInt8]
+    let proofs: MembershipProofs
+    let info: NodeInfo
 
     let table: ShardTable
     let reclamation = EpochReclamation()
     /// For threads that have no handler: one at a time.
     private let readSection: Mutex<EpochReclamation.ReadSection>
-    let condition = Mutex(Condition())
     let report: @Sendable (ReplicationEvent) -> Void
     let replication: Mutex<ReplicationCoordinator>
     let directory: ShardDirectory
     let forwarder: Forwarder
     let inboxes = LoopInboxes()
-    let pacer: Mutex<CopyPacer>
-    /// When the streams next forget what is old.
-    let housekeepingAt = Atomic(MonotonicTime.zero)
-    private let meters = Mutex<[RequestMeter]>([])
-    /// The map that was last given to a client, and its epoch.
-    let mapJSON = Mutex<(epoch: UInt64, text: [UInt8])>((0, []))
+    let copies: Copies
+    let upkeep = Upkeep()
 
     package var shardCount: Int { table.shardCount }
 
@@ -62,18 +49,6 @@ package final class Node: Sendable {
         package var pageBytes = 256 << 10
 
         package init() {}
-    }
-
-    /// What the server's process knows of the node, for its status.
-    struct Condition {
-        var mapError = ""
-        /// What an operator has to do about certificates and tokens.
-        var securityProblems: [String] = []
-        var isDraining = false
-        var registryProblem: String?
-        var connections = ConnectionUsage()
-        /// Copies under way, by their shards.
-        var copies: [Int: CopyProgress] = [:]
     }
 
     /// A node without replicas until it has read the registry (`registryChanged`).
@@ -108,17 +83,14 @@ package final class Node: Sendable {
         self.limits = limits
         self.pool = pool
         self.bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
-        self.serverVersion = serverVersion
-        self.registry = registry
         self.times = times
-        self.copyOptions = copyOptions
         self.ablations = ablations
         self.surroundings = surroundings
         self.log = log.map { NodeLog($0, found, isDurableByDefault: isDurableByDefault, now: surroundings.now) }
         self.report = report
-        secret = ClusterSecret(cluster.secret)
-        challenge = ClusterSecret.randomBytes(16)
-        startedAt = surroundings.now
+        proofs = MembershipProofs(secret: ClusterSecret(cluster.secret))
+        let startedAt = surroundings.now
+        info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: startedAt)
         replication = Mutex(
             ReplicationCoordinator(
                 node: name,
@@ -137,7 +109,7 @@ package final class Node: Sendable {
             client: Self.randomNumber(1, of: process) | 1 << 63,
             limitBytes: pool.limitBytes == 0 ? 256 << 20 : max(1 << 20, pool.limitBytes / 8)
         )
-        pacer = Mutex(CopyPacer(bytesPerSecond: copyOptions.bytesPerSecond))
+        copies = Copies(copyOptions)
         readSection = Mutex(reclamation.makeReadSection())
         let settings = StreamSettings(
             pool: pool,
@@ -158,15 +130,8 @@ package final class Node: Sendable {
     /// - Parameter answers: takes what comes later than its batch.
     package func makeHandler(answers: any LateAnswers) -> NodeHandler { NodeHandler(node: self, answers: answers) }
 
-    /// For one thread.
-    func makeMeter() -> RequestMeter {
-        let meter = RequestMeter { [surroundings] in surroundings.stopwatch }
-        meters.withLock { $0.append(meter) }
-        return meter
-    }
-
     /// What was answered since the start, by method.
-    package var requestTotals: [RequestMeter.Total] { RequestMeter.totals(meters.withLock(\.self)) }
+    package var requestTotals: [RequestMeter.Total] { info.requestTotals }
 
     func isShard(_ number: Int) -> Bool { number >= 1 && number <= shardCount }
 

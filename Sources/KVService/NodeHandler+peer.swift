@@ -4,10 +4,6 @@ import KVWire
 
 /// What other servers ask. Only connections that have proved to be another server's get an answer.
 extension NodeHandler {
-    func challenge(of connection: UInt64) -> [UInt8] {
-        node.challenge + withUnsafeBytes(of: connection.littleEndian) { Array($0) }
-    }
-
     func introduce(_ request: IntroduceRequest, connection: UInt64) throws(RPCError) -> IntroduceResponse {
         guard request.cluster == node.cluster.name else {
             throw RPCError(
@@ -20,14 +16,14 @@ extension NodeHandler {
             cluster: request.cluster,
             node: request.node,
             process: request.process,
-            serverChallenge: challenge(of: connection),
+            serverChallenge: node.proofs.challenge(of: connection),
             clientChallenge: request.challenge
         )
-        guard node.secret.accepts(request.proof, of: claim, by: .client) else {
+        guard node.proofs.secret.accepts(request.proof, of: claim, by: .client) else {
             throw RPCError(.unauthenticated, "the proof of membership is wrong: the nodes' cluster secrets differ")
         }
         peers.insert(connection)
-        return IntroduceResponse(proof: node.secret.proof(of: claim, by: .server))
+        return IntroduceResponse(proof: node.proofs.secret.proof(of: claim, by: .server))
     }
 
     func heartbeat(_ request: HeartbeatRequest) -> HeartbeatResponse {

@@ -54,7 +54,7 @@ extension Node {
     func tombstoneRetention(now: MonotonicTime) -> UInt64 {
         let retention = Sweeper.tombstoneRetentionMilliseconds
         if ablations.contains(.tombstones) { return retention }
-        let behind = max(log?.unflushed(now: now) ?? 0, othersUnflushed.load(ordering: .relaxed))
+        let behind = max(log?.unflushed(now: now) ?? 0, upkeep.othersUnflushed.load(ordering: .relaxed))
         let checkpoint = log.map { now.milliseconds(since: $0.checkpointStart) } ?? 0
         return max(retention + checkpoint, behind + Self.maxDiskLag)
     }

@@ -4,14 +4,6 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// How far a copy is.
-struct CopyProgress {
-    let source: String
-    let startedAt: MonotonicTime
-    var keys = 0
-    var bytes = 0
-}
-
 /// Fills one replica from another node, page by page, with GetShardContents. A later replica of the shard gets nothing
 /// of it.
 struct ShardCopier: Sendable {
@@ -46,7 +38,7 @@ struct ShardCopier: Sendable {
         let request = GetShardContentsRequest(
             shard: shard,
             pageToken: token,
-            maxPageBytes: node.copyOptions.pageBytes,
+            maxPageBytes: node.copies.pageBytes,
             copy: part
         )
         node.surroundings.send(request, to: source, timeoutMilliseconds: UInt32(node.times.bulk)) { result in
@@ -55,16 +47,12 @@ struct ShardCopier: Sendable {
                 try take(page)
                 visit(page)
                 let bytes = page.values.reduce(0) { $0 + $1.key.count + $1.value.count }
-                node.condition.withLock { condition in
-                    condition.copies[shard]?.keys += page.values.count
-                    condition.copies[shard]?.bytes += bytes
-                }
+                node.copies.count(keys: page.values.count, bytes: bytes, of: shard)
                 @Sendable func next() {
                     guard !page.nextPageToken.isEmpty else { return completion(.success(())) }
                     copy(part, from: page.nextPageToken, visit: visit, completion)
                 }
-                let pause =
-                    part.part == .disk ? 0 : node.pacer.withLock { $0.pause(after: bytes, now: node.surroundings.now) }
+                let pause = part.part == .disk ? 0 : node.copies.pause(after: bytes, now: node.surroundings.now)
                 if pause == 0 { next() } else { node.surroundings.after(milliseconds: pause, next) }
             } catch { completion(.failure(error)) }
         }
@@ -97,7 +85,10 @@ struct ShardCopier: Sendable {
 
     /// False = there is no memory for it.
     func put(_ value: ShardValue, in store: ShardStore, ignoresLimit: Bool, _ context: StreamContext) -> Bool {
-        let deadline = TimeToLive.deadline(ttlMilliseconds: max(0, value.ttlMillisecondsRemaining), now: context.now.milliseconds)
+        let deadline = TimeToLive.deadline(
+            ttlMilliseconds: max(0, value.ttlMillisecondsRemaining),
+            now: context.now.milliseconds
+        )
         return value.key.withUnsafeBytes { key in
             value.value.withUnsafeBytes { bytes in
                 var record = StreamEntry.Record(key: key)
@@ -153,7 +144,7 @@ extension Node {
     func copy(_ shard: Int, joined: UInt64, from source: String) {
         let copier = ShardCopier(self, shard: shard, from: source, view: joined)
         let losses = diskLosses
-        condition.withLock { $0.copies[shard] = CopyProgress(source: source, startedAt: surroundings.now) }
+        copies.begin(shard, from: source, now: surroundings.now)
         let pages: [@Sendable (@escaping ShardCopier.Completion) -> Void] = [
             { [self] next in
                 guard let log, let found = log.found(shard) else {
@@ -179,7 +170,7 @@ extension Node {
         let steps =
             (withStream(shard) { $0.hasAllPages } ? [] : pages) + [{ copier.wait(until: { $0.isCaughtUp }, $0) }]
         ShardCopier.run(steps[...]) { [self] result in
-            condition.withLock { $0.copies[shard] = nil }
+            copies.end(shard)
             step(.copied(shard: shard, joined: joined, result))
         }
     }
@@ -242,7 +233,7 @@ extension Node {
         var page = GetShardContentsResponse()
         page.horizon = found.horizon
         let wall = surroundings.wall
-        let next = found.scan(from: cursor, maxBytes: copyOptions.pageBytes, budget: ShardCopier.sliceBudget) {
+        let next = found.scan(from: cursor, maxBytes: copies.pageBytes, budget: ShardCopier.sliceBudget) {
             page.values.append(ShardValue($0, now: wall))
             return true
         }

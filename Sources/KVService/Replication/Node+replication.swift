@@ -22,7 +22,7 @@ extension Node {
         step(.tick)
         tickStreams()
         log?.noteClocks(now: surroundings.now, wall: surroundings.wall)
-        othersUnflushed.store(replication.withLock { $0.longestUnflushed }, ordering: .relaxed)
+        upkeep.othersUnflushed.store(replication.withLock { $0.longestUnflushed }, ordering: .relaxed)
     }
 
     /// The shard map in force; nil before the first.
@@ -44,19 +44,19 @@ extension Node {
     /// The node is shutting down: it gives up its replicas where others have the shard. Wait while `isHandoverPending`,
     /// as long as that is worth it.
     package func beginDraining() {
-        condition.withLock { $0.isDraining = true }
+        info.condition.withLock { $0.isDraining = true }
         step(.leave)
     }
 
     package var isHandoverPending: Bool { replication.withLock { $0.isHandoverPending } }
 
     /// Why the newest map was refused, for the status; empty = it is in force.
-    package func setMapError(_ message: String) { condition.withLock { $0.mapError = message } }
+    package func setMapError(_ message: String) { info.condition.withLock { $0.mapError = message } }
 
     /// Why the registry can't be read, for the status; nil = it can.
     package func setRegistryFailure(_ message: String?) {
         let problem = message.map { "the registry fails, so no shard can change its nodes: \($0)" }
-        condition.withLock { $0.registryProblem = problem }
+        info.condition.withLock { $0.registryProblem = problem }
     }
 
     /// S2, S7: takes on the views that a primary sends.

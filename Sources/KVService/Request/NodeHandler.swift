@@ -64,7 +64,7 @@ package final class NodeHandler: RequestHandler {
         (table, pool, limits, longestCall) = (node.table, node.pool, node.limits, node.times.longestCall)
         (index, inbox) = node.inboxes.add(answers)
         loopBit = LoopSignals.bit(ofLoop: index)
-        meter = node.makeMeter()
+        meter = node.info.makeMeter { [surroundings = node.surroundings] in surroundings.stopwatch }
         isDurableByDefault = node.log?.isDurableByDefault ?? false
         // The log keeps its appenders.
         appender = node.log.map { .passUnretained($0.records.makeAppender()) }
@@ -145,13 +145,13 @@ package final class NodeHandler: RequestHandler {
             serverTimeMilliseconds: now.milliseconds,
             limits: node.limits,
             node: node.name,
-            serverVersion: node.serverVersion,
+            serverVersion: node.info.serverVersion,
             mapEpoch: node.mapEpoch,
             cluster: node.cluster.name,
             process: node.process,
-            challenge: challenge(of: connection)
+            challenge: node.proofs.challenge(of: connection)
         )
-        hello.registry = Admission.hash(ofRegistry: node.registry)
+        hello.registry = Admission.hash(ofRegistry: node.info.registry)
         hello.registryRevision = node.replication.withLock { $0.registryRevision }
         return hello
     }

@@ -1,0 +1,49 @@
+import KVCore
+import KVSharding
+import KVWire
+import Synchronization
+
+/// What a node reports to clients and operators. No rule of replication depends on it.
+final class NodeInfo: Sendable {
+    /// What the server's process knows of the node, for its status.
+    struct Condition {
+        var mapError = ""
+        /// What an operator has to do about certificates and tokens.
+        var securityProblems: [String] = []
+        var isDraining = false
+        var registryProblem: String?
+        var connections = ConnectionUsage()
+    }
+
+    let serverVersion: String
+    /// Where the views are kept.
+    let registry: String
+    let startedAt: MonotonicTime
+    let condition = Mutex(Condition())
+    private let meters = Mutex<[RequestMeter]>([])
+    /// The map that a client got last, and its epoch.
+    private let mapJSON = Mutex<(epoch: UInt64, text: [UInt8])>((0, []))
+
+    init(serverVersion: String, registry: String, startedAt: MonotonicTime) {
+        self.serverVersion = serverVersion
+        self.registry = registry
+        self.startedAt = startedAt
+    }
+
+    /// Makes the meter of one thread. `requestTotals` includes it.
+    func makeMeter(clock: @escaping @Sendable () -> StopwatchTime) -> RequestMeter {
+        let meter = RequestMeter(clock: clock)
+        meters.withLock { $0.append(meter) }
+        return meter
+    }
+
+    var requestTotals: [RequestMeter.Total] { RequestMeter.totals(meters.withLock(\.self)) }
+
+    /// Encodes each map only once, because a large one takes long.
+    func json(of map: ShardMap, epoch: UInt64) -> [UInt8] {
+        mapJSON.withLock { known in
+            if known.epoch != epoch || known.text.isEmpty { known = (epoch, Array(map.json().utf8)) }
+            return known.text
+        }
+    }
+}

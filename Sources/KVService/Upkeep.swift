@@ -1,0 +1,16 @@
+import KVCore
+import Synchronization
+
+/// What a node's ticks keep up to date for its background work.
+struct Upkeep: ~Copyable, Sendable {
+    /// For how long the disks of other replicas have lacked records, in milliseconds. Tombstones wait for them.
+    let othersUnflushed = Atomic<UInt64>(0)
+    private let housekeepingAt = Atomic(MonotonicTime.zero)
+
+    /// Whether the streams are due to forget what is old. Returns true once in a `Housekeeping.period`.
+    func beginHousekeeping(now: MonotonicTime) -> Bool {
+        guard now >= housekeepingAt.load(ordering: .relaxed) else { return false }
+        housekeepingAt.store(now + Housekeeping.period, ordering: .relaxed)
+        return true
+    }
+}
