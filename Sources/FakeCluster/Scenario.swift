@@ -13,10 +13,10 @@ struct Scenario {
     var shards: [[String]] = []
     /// How far the nodes' clock is ahead of this machine's.
     var clockOffsetMilliseconds: Int64 = 0
-    var entries: [Entry] = []
+    var entries: [Item] = []
 
     /// What happens, in this order.
-    enum Entry {
+    enum Item {
         case rule(FaultRule)
         /// No rule so far applies any more.
         case forget

@@ -52,7 +52,7 @@ extension ClusterClient {
                 request,
                 to: node.name,
                 timeoutMilliseconds: UInt32(clamping: timeoutMilliseconds),
-                patienceMilliseconds: UInt32(clamping: patience(read, route))
+                lateAfterMilliseconds: UInt32(clamping: lateAfter(read, route))
             ) {
             case .answered(let response):
                 answered(sent)
@@ -117,13 +117,13 @@ extension ClusterClient {
     }
 
     /// How long the first replica may take before another one is asked.
-    private func patience(_ read: Read, _ route: Route) -> UInt64 {
-        let patience = ReadPlan<GetRequest>.patience(
+    private func lateAfter(_ read: Read, _ route: Route) -> UInt64 {
+        let lateAfter = ReadPlan<GetRequest>.lateAfter(
             left: read.deadline - read.began / 1000,
             nodes: route.nodes.count,
             attemptMilliseconds: attemptMilliseconds
         )
-        return read.isHedged ? min(patience, hedging.delayMilliseconds) : patience
+        return read.isHedged ? min(lateAfter, hedging.delayMilliseconds) : lateAfter
     }
 
     /// The replica that a read asks first. One that is due to be tried again counts as well, for one read.

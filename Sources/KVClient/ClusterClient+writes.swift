@@ -45,7 +45,7 @@ extension ClusterClient {
                 request,
                 to: sent.node.name,
                 timeoutMilliseconds: UInt32(clamping: timeoutMilliseconds),
-                patienceMilliseconds: UInt32(clamping: attemptMilliseconds)
+                lateAfterMilliseconds: UInt32(clamping: attemptMilliseconds)
             ) {
             case .answered(let response):
                 answered(sent)

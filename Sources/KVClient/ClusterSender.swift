@@ -17,7 +17,7 @@ package protocol ClusterSender: RequestSender {
         _ request: Request,
         to node: String,
         timeoutMilliseconds: UInt32,
-        patienceMilliseconds: UInt32
+        lateAfterMilliseconds: UInt32
     ) async throws(RPCError) -> Attempt<Request.Response>
 }
 
@@ -26,7 +26,7 @@ extension ClusterSender {
         _ request: Request,
         to node: String,
         timeoutMilliseconds: UInt32,
-        patienceMilliseconds: UInt32
+        lateAfterMilliseconds: UInt32
     ) async throws(RPCError) -> Attempt<Request.Response> {
         .late { start(request, to: node, timeoutMilliseconds: timeoutMilliseconds, $0) }
     }

@@ -57,7 +57,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
 
     /// How long to wait for a node before the next one is asked: an equal part of what is left for each, and no more
     /// than an attempt.
-    static func patience(left milliseconds: UInt64, nodes: Int, attemptMilliseconds: UInt64) -> UInt64 {
+    static func lateAfter(left milliseconds: UInt64, nodes: Int, attemptMilliseconds: UInt64) -> UInt64 {
         max(1, min(attemptMilliseconds, milliseconds / UInt64(max(1, nodes))))
     }
 
@@ -120,8 +120,8 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
 
     private mutating func ask(_ index: Int, now: UInt64) -> CallStep<Request, Request.Response> {
         let left = candidates.count { !$0.isUnderWay && $0.askAt == 0 }
-        let patience = Self.patience(left: deadline - now, nodes: left, attemptMilliseconds: attemptMilliseconds)
-        moreAt = now + (asked.isEmpty ? min(patience, hedgeMilliseconds ?? patience) : patience)
+        let lateAfter = Self.lateAfter(left: deadline - now, nodes: left, attemptMilliseconds: attemptMilliseconds)
+        moreAt = now + (asked.isEmpty ? min(lateAfter, hedgeMilliseconds ?? lateAfter) : lateAfter)
         candidates[index].isUnderWay = true
         asked.append(candidates[index].node)
         return .ask(node: candidates[index].node, request)

@@ -79,8 +79,8 @@ extension ClusterClient {
 
     private func askForView(of shard: Int, round: Int) {
         guard viewSearch.goesOn(shard) else { return }
-        let informants = informants(of: shard)
-        let node = informants[round % informants.count]
+        let viewSources = viewSources(of: shard)
+        let node = viewSources[round % viewSources.count]
         let timeout = UInt32(clamping: attemptMilliseconds)
         _ = sender.start(GetViewRequest(shard: shard), to: node, timeoutMilliseconds: timeout) { result in
             if case .success(let view) = result { self.learn(view) }
@@ -91,7 +91,7 @@ extension ClusterClient {
 
     /// The nodes to ask for a shard's view: the other members, and then all other nodes. It skips the primary, for
     /// which the calls wait, and nodes that did not answer lately.
-    private func informants(of shard: Int) -> [String] {
+    private func viewSources(of shard: Int) -> [String] {
         guard let route = routing.withLock({ $0.route(of: shard) }) else { return [] }
         let nodes = Array(route.members.dropFirst()) + route.others
         let well = nodes.filter { !self.nodes.isEjected($0) }

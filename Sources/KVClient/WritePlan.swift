@@ -110,8 +110,8 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         }
         if last.isUnderWay {
             let isSilent = context.route.nodes[0].isSilent
-            let patienceEnd = last.sentAt + (isSilent ? shortWait : attemptMilliseconds)
-            if context.now < patienceEnd { return .wait(until: patienceEnd) }
+            let lateAt = last.sentAt + (isSilent ? shortWait : attemptMilliseconds)
+            if context.now < lateAt { return .wait(until: lateAt) }
             return wait(until: context.now + attemptMilliseconds, takesDetour: isSilent, context)
         }
         if context.now >= retryAt {

@@ -13,15 +13,15 @@ extension HTTP2Connection {
         let isCheck = call.endpoint == .healthCheck
         if isCheck && !isKnown { return fail(call, RPCError(.notFound, "this server has no such service")) }
         call.isWatching = isKnown
-        tellHealth(to: call, isLast: isCheck || isDraining)
+        sendHealth(to: call, isLast: isCheck || isDraining)
     }
 
     func setServing(_ isServing: Bool) {
         guard exchange(&self.isServing, with: isServing) != isServing else { return }
-        for call in calls.values where call.isWatching { tellHealth(to: call, isLast: false) }
+        for call in calls.values where call.isWatching { sendHealth(to: call, isLast: false) }
     }
 
-    private func tellHealth(to call: Call, isLast: Bool) {
+    private func sendHealth(to call: Call, isLast: Bool) {
         let builder = MessageBuilder()
         let response = builder.make(grpc__health__v1__health_check_response__init)
         response.pointee.status =

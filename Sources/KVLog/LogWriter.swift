@@ -23,7 +23,7 @@ struct LogWriter: Sendable {
         reasonForLosses = "records were missing when the data directory was read"
         try openSegment(usesReserve: true)
         try? self.catalog.fillReserve()
-        tellRoom()
+        publishRoom()
     }
 
     // MARK: Writing
@@ -43,14 +43,14 @@ struct LogWriter: Sendable {
                 try writePending()
             }
             failure = nil
-            tellRoom()
+            publishRoom()
         } catch {
             closeSegment()
             failure = error
             let isTooMuch = signals.bufferedBytes.load(ordering: .relaxed) > signals.maxBufferedBytes
             // If records are missing already, the others need not be kept in memory either.
             if isTooMuch || signals.losses.load(ordering: .acquiring) != recordedLosses { _ = drop { _ in true } }
-            tellRoom()
+            publishRoom()
             throw error
         }
     }
@@ -155,7 +155,7 @@ struct LogWriter: Sendable {
 
     // MARK: State
 
-    private func tellRoom() { signals.takesLiveRecords.store(catalog.fullness == nil, ordering: .relaxed) }
+    private func publishRoom() { signals.takesLiveRecords.store(catalog.fullness == nil, ordering: .relaxed) }
 
     var state: LogState {
         if let failure { return .failed(reason: "\(failure)") }
@@ -172,7 +172,7 @@ struct LogWriter: Sendable {
 
     /// One step of what has time. Returns whether there is more to do.
     mutating func tidy() -> Bool {
-        defer { tellRoom() }
+        defer { publishRoom() }
         if catalog.manifest.isComplete, let name = catalog.missingFile {
             // It may be the open one.
             closeSegment()

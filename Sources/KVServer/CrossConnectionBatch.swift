@@ -83,8 +83,8 @@ extension ServerLoop {
         defer { crossConnectionBatch.removeAll() }
         // Read after the last request arrived, so it is valid for all of them.
         let now = clock.now
-        let patience = refusedTimeout(readAt: eventsCameAt, now: now)
-        if patience > 0 && crossConnectionBatch.requests.contains(where: { $0.waitsNoLonger(than: patience) }) {
+        let shedLimit = refusedTimeout(readAt: eventsCameAt, now: now)
+        if shedLimit > 0 && crossConnectionBatch.requests.contains(where: { $0.hasTimeoutNoLonger(than: shedLimit) }) {
             for index in 0..<crossConnectionBatch.count {
                 let arrival = crossConnectionBatch[index]
                 answerRead(arrival.bytes, of: arrival.connection, handler: handler)

@@ -12,7 +12,7 @@ struct LoadShedder {
     static let targetMilliseconds: UInt64 = 10
     /// There is a standing queue when requests have been late for this long, without a pause of this length.
     static let intervalMilliseconds: UInt64 = 100
-    private static let patienceShare: UInt64 = 4
+    private static let timeoutFactor: UInt64 = 4
 
     /// The longest wait in a standing queue. 0 = nothing is shed.
     let maxWaitMilliseconds: UInt64
@@ -30,6 +30,6 @@ struct LoadShedder {
         if now.milliseconds(since: lateAt) >= Self.intervalMilliseconds { lateSince = now }
         lateAt = now
         guard now.milliseconds(since: lateSince) >= Self.intervalMilliseconds else { return UInt32(clamping: waited) }
-        return waited >= maxWaitMilliseconds ? .max : UInt32(clamping: waited * Self.patienceShare)
+        return waited >= maxWaitMilliseconds ? .max : UInt32(clamping: waited * Self.timeoutFactor)
     }
 }

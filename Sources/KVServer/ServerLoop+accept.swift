@@ -52,14 +52,14 @@ extension ServerLoop {
     ) {
         gauges.connectionCount.add(1, ordering: .relaxed)
         gauges.anonymousCount.add(1, ordering: .relaxed)
-        let patience =
+        let stallTimeout =
             trial == .none ? configuration.prefaceTimeoutMilliseconds : configuration.trialMilliseconds
         let connection = Connection.make(
             socket: socket,
             number: acceptor!.makeNumber(),
             limits: configuration.limits,
             interest: Epoll.readable,
-            deadline: clock.passStart + patience
+            deadline: clock.passStart + stallTimeout
         )
         connection.pointee.trial = trial
         connection.pointee.acceptedAt = clock.passStart
@@ -69,7 +69,7 @@ extension ServerLoop {
     }
 
     /// Advances the trial of a connection after it was served.
-    func goOnTrial(_ connection: Connection.Pointer) {
+    func advanceTrial(_ connection: Connection.Pointer) {
         switch connection.pointee.trial {
         // Its request is not known yet, or it is already closing.
         case _ where connection.pointee.awaitsTurn || connection.pointee.phase != .open: break
@@ -87,13 +87,13 @@ extension ServerLoop {
             } else if connection.pointee.trial == .proved {
                 connection.pointee.trial = .greeted
             } else {
-                turnAway(connection)
+                rejectTrial(connection)
             }
         }
     }
 
     /// Ends a connection on trial for which there is no place.
-    mutating func turnAway(_ connection: Connection.Pointer) {
+    mutating func rejectTrial(_ connection: Connection.Pointer) {
         gauges.turnedAway.add(1, ordering: .relaxed)
         connection.pointee.trial = .greeted
         end(connection, excess)

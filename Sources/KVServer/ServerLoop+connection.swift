@@ -55,7 +55,7 @@ extension ServerLoop {
         guard let arrived = receive(connection, into: wanted, handler: handler) else { return }
         connection.pointee.input.commit(arrived)
         if connection.pointee.input.count < needed {
-            extend(connection, for: arrived, patience: configuration.frameTimeoutMilliseconds)
+            extend(connection, for: arrived, stallTimeout: configuration.frameTimeoutMilliseconds)
         } else {
             handleWaiting(connection, handler: handler)
         }
@@ -179,7 +179,7 @@ extension ServerLoop {
             mailbox.epoll.modify(connection.pointee.socket, events: wanted, token: token)
         }
         if connection.pointee.phase == .lingering || !connection.pointee.protocolState.isEstablished { return }
-        if connection.pointee.trial != .none { return goOnTrial(connection) }
+        if connection.pointee.trial != .none { return advanceTrial(connection) }
         if hasUnsent {
             // Set when bytes move.
         } else if connection.pointee.hasEnded {
@@ -188,9 +188,9 @@ extension ServerLoop {
             connection.pointee.deadline = .zero
         } else {
             let isStuckSending = connection.pointee.hasWaitingFrames
-            let patience =
+            let stallTimeout =
                 isStuckSending ? configuration.sendTimeoutMilliseconds : configuration.frameTimeoutMilliseconds
-            extend(connection, for: 0, patience: patience)
+            extend(connection, for: 0, stallTimeout: stallTimeout)
         }
     }
 
@@ -213,7 +213,7 @@ extension ServerLoop {
                 sent = 0
             }
             connection.pointee.deadline = .zero
-            extend(connection, for: 0, patience: configuration.sendTimeoutMilliseconds)
+            extend(connection, for: 0, stallTimeout: configuration.sendTimeoutMilliseconds)
         }
         connection.pointee.output.append(from: output, skipping: sent)
         return true
@@ -229,7 +229,7 @@ extension ServerLoop {
             // It waits for its client, not for this loop.
             if !connection.pointee.output.isEmpty { connection.pointee.readAt = clock.busy }
             _ = chargeMemory(of: connection)
-            extend(connection, for: sent, patience: configuration.sendTimeoutMilliseconds)
+            extend(connection, for: sent, stallTimeout: configuration.sendTimeoutMilliseconds)
         } else if sent < 0 && !Self.isTemporary(errno) {
             close(connection)
             return false
@@ -251,13 +251,13 @@ extension ServerLoop {
     }
 
     /// Extends a connection's deadline if it has transferred enough bytes since the deadline was set.
-    private mutating func extend(_ connection: Connection.Pointer, for byteCount: Int, patience: UInt64) {
+    private mutating func extend(_ connection: Connection.Pointer, for byteCount: Int, stallTimeout: UInt64) {
         if byteCount > 0 || connection.pointee.deadline == .zero { connection.pointee.movedAt = clock.passStart }
         connection.pointee.movedBytes += byteCount
-        let least = configuration.leastBytesPerSecond * Int(patience) / 1000
+        let least = configuration.leastBytesPerSecond * Int(stallTimeout) / 1000
         if connection.pointee.deadline > .zero && connection.pointee.movedBytes < max(1, least) { return }
         connection.pointee.movedBytes = 0
-        expect(connection, by: clock.passStart + patience)
+        expect(connection, by: clock.passStart + stallTimeout)
     }
 
     static func isTemporary(_ failure: Int32) -> Bool { failure == EAGAIN || failure == EINTR }

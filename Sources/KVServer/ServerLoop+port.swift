@@ -23,7 +23,7 @@ extension ServerLoop {
             guard connection.pointee.interest != Epoll.none, sendRest(connection) else { return }
         }
         if connection.pointee.trial != .none && !connection.pointee.isAnonymous {
-            guard hasPlace(for: connection) else { return turnAway(connection) }
+            guard hasPlace(for: connection) else { return rejectTrial(connection) }
             endTrial(connection)
         }
         if connection.pointee.output.isEmpty { execute(connection, session, handler) }
@@ -37,13 +37,14 @@ extension ServerLoop {
         _ handler: some RequestHandler
     ) {
         let now = clock.now
-        let patience = refusedTimeout(readAt: connection.pointee.readAt, now: now)
+        let shedLimit = refusedTimeout(readAt: connection.pointee.readAt, now: now)
         var requestsLeft = configuration.maxRequestsPerTurn
         withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: ServerConnection.batchLimit) { requests in
             while requestsLeft > 0 && !connection.pointee.isPaused && !connection.pointee.awaitsTurn {
                 let ready = requests[..<session.peekRequests(into: requests, now: now)]
                 guard let first = ready.first else { return }
-                let count = ready.firstIndex { !$0.method.isShort || $0.waitsNoLonger(than: patience) } ?? ready.count
+                let count =
+                    ready.firstIndex { !$0.method.isShort || $0.hasTimeoutNoLonger(than: shedLimit) } ?? ready.count
                 var taken = 1
                 if count > 0 {
                     let batch = UnsafeBufferPointer(rebasing: requests[..<count])

@@ -152,7 +152,7 @@ struct ServerLoop: ~Copyable {
             if !trials.isEmpty { judgeTrials(handler) }
             if !isDraining, gauges.isDraining.load(ordering: .acquiring) { beginDraining() }
             if isDraining { drain() }
-            if !ended.isEmpty { tellEnded(handler) }
+            if !ended.isEmpty { reportEnded(handler) }
             if clock.passStart >= nextMaintenance {
                 // Under load, run maintenance at most once a millisecond. An idle loop runs it without a pause.
                 nextMaintenance =
@@ -216,7 +216,7 @@ struct ServerLoop: ~Copyable {
         owesGoAway = owesGoAway || isDraining && !arrived.isEmpty
     }
 
-    private mutating func tellEnded(_ handler: some RequestHandler) {
+    private mutating func reportEnded(_ handler: some RequestHandler) {
         for number in ended { handler.ended(connection: number) }
         ended.removeAll(keepingCapacity: true)
     }

@@ -79,7 +79,7 @@ final class ContentsAnswer: LongAnswer {
     private func scan(from position: ScanCursor, now: MonotonicTime) throws(RPCError) -> GetShardContentsResponse {
         var part = GetShardContentsResponse()
         let buckets = request.copy.flatMap { $0.buckets.isEmpty ? nil : BucketSet(bits: $0.buckets) }
-        let wall = isOfDisk ? handler.node.surroundings.wall : nil
+        let wall = isOfDisk ? handler.node.environment.wall : nil
         let budget = request.copy == nil ? NodeHandler.stepBudget : 16 * NodeHandler.stepBudget
         let isThere = handler.withStores {
             guard isStillThere else { return false }
@@ -123,7 +123,7 @@ final class ContentsAnswer: LongAnswer {
         let token = cursor.map { PageToken(incarnation: handler.node.process, store: generation, cursor: $0) }
         var end = GetShardContentsResponse(nextPageToken: token?.bytes ?? [])
         if request.copy != nil {
-            (end.horizon, end.wallMilliseconds) = (store.horizon, handler.node.surroundings.wall.milliseconds)
+            (end.horizon, end.wallMilliseconds) = (store.horizon, handler.node.environment.wall.milliseconds)
         }
         end.append(to: output)
         handler.frames.endFrame(frame.requestID, from: start!, in: output)

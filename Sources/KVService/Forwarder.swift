@@ -22,7 +22,7 @@ final class Forwarder: Sendable {
     }
 
     private let directory: ShardDirectory
-    private let surroundings: any Surroundings
+    private let environment: any NodeEnvironment
     private let times: ReplicationTimes
     private let limitBytes: Int
     private let bytes = Atomic(0)
@@ -38,13 +38,13 @@ final class Forwarder: Sendable {
     /// - Parameter client: a random number, not 0.
     init(
         directory: ShardDirectory,
-        surroundings: any Surroundings,
+        environment: any NodeEnvironment,
         times: ReplicationTimes,
         client: UInt64,
         limitBytes: Int
     ) {
         self.directory = directory
-        self.surroundings = surroundings
+        self.environment = environment
         self.times = times
         self.client = client
         self.limitBytes = limitBytes
@@ -68,7 +68,7 @@ final class Forwarder: Sendable {
         send(request, caller) { [self] result, caller in
             switch result {
             case .success(let response): end(caller, response)
-            case .failure(let error) where error.passes:
+            case .failure(let error) where error.isWorthRetrying:
                 later(caller) { self.attemptRead(request, caller, lastError: error) }
             case .failure(let error): end(caller, error)
             }
@@ -106,7 +106,7 @@ final class Forwarder: Sendable {
             case .failure(let error) where error.reason == .tooOld && write.isNamedHere && !write.isInDoubt:
                 endCall(write.request.call, of: caller.shard)
                 write.request.call = beginCall(of: caller.shard, after: error)
-            case .failure(let error) where error.passes || error.reason == .overloaded && write.isInDoubt:
+            case .failure(let error) where error.isWorthRetrying || error.reason == .overloaded && write.isInDoubt:
                 if error.reason == .indeterminate { write.isInDoubt = true }
                 write.lastError = error
             case .failure(let error): return fail(write, caller, error)
@@ -124,7 +124,7 @@ final class Forwarder: Sendable {
     }
 
     private func beginCall(of shard: Int, after refusal: RPCError? = nil) -> CallID {
-        let wall = surroundings.wall.milliseconds
+        let wall = environment.wall.milliseconds
         return series.withLock { series in
             if let refusal {
                 let (time, floor) = (refusal.serverTimeMilliseconds, refusal.callFloorMilliseconds)
@@ -141,7 +141,7 @@ final class Forwarder: Sendable {
     // MARK: Attempts
 
     private func isWaiting(_ caller: Caller) -> Bool {
-        surroundings.now < caller.deadline && caller.connection?.hasEnded.load(ordering: .relaxed) != true
+        environment.now < caller.deadline && caller.connection?.hasEnded.load(ordering: .relaxed) != true
     }
 
     /// The first attempts end before a failover does, so that a primary that hangs holds up nobody for longer.
@@ -158,15 +158,15 @@ final class Forwarder: Sendable {
         let allowed = times.silence + UInt64(caller.bytes / Self.bytesPerMillisecond)
         let timeout = min(
             Request.method == .getShardContents ? times.bulk : allowed,
-            caller.deadline.milliseconds(since: surroundings.now)
+            caller.deadline.milliseconds(since: environment.now)
         )
-        surroundings.send(request, to: primary.node, timeoutMilliseconds: UInt32(clamping: max(1, timeout))) { [next] in
+        environment.send(request, to: primary.node, timeoutMilliseconds: UInt32(clamping: max(1, timeout))) { [next] in
             completion($0, next)
         }
     }
 
     private func later(_ caller: Caller, _ body: @escaping @Sendable () -> Void) {
-        surroundings.after(milliseconds: min(times.heartbeat, 2 << UInt64(min(caller.attempts, 16))), body)
+        environment.after(milliseconds: min(times.heartbeat, 2 << UInt64(min(caller.attempts, 16))), body)
     }
 
     private func giveUp(_ caller: Caller, after lastError: RPCError?) -> RPCError {
@@ -188,7 +188,7 @@ final class Forwarder: Sendable {
 
 extension RPCError {
     /// Whether another attempt may succeed, perhaps at another primary.
-    fileprivate var passes: Bool {
+    fileprivate var isWorthRetrying: Bool {
         code == .unavailable || code == .deadlineExceeded || reason == .wrongView || reason == .notHosted
     }
 

@@ -34,7 +34,7 @@ extension Node {
         guard isPrimary else { throw Refusal.wrongView(shard: request.shard).error(method: .raiseVersions, node: self) }
         if view > request.above.view { return RaiseVersionsResponse() }
         let limit = Version(
-            view: min(1 << 31, ShardView.firstNumber(wallMilliseconds: surroundings.wall.milliseconds) + 1 << 28),
+            view: min(1 << 31, ShardView.firstNumber(wallMilliseconds: environment.wall.milliseconds) + 1 << 28),
             count: 0
         )
         guard request.above < limit else {

@@ -14,7 +14,7 @@ extension Node {
 
     /// For threads without a handler.
     var context: StreamContext {
-        StreamContext(now: surroundings.now, appender: log.map { .passUnretained($0.appender) })
+        StreamContext(now: environment.now, appender: log.map { .passUnretained($0.appender) })
     }
 
     /// Counts the node's replicas of a shard, so that a position in an old replica is not used in a new one.
@@ -69,7 +69,7 @@ extension Node {
             gate.pointee.store.store(address, ordering: .sequentiallyConsistent)
             // S4: the loops give up what they hold for the old replica.
             stream.loops = loops
-            stream.loops.tellWaiting()
+            stream.loops.notifyWaiting()
             return old
         }
     }
@@ -84,13 +84,13 @@ extension Node {
     /// Runs the timers of the streams.
     func tickStreams() {
         let context = context
-        table.settings.clockOffset.set(wall: surroundings.wall, at: context.now)
+        table.settings.clockOffset.set(wall: environment.wall, at: context.now)
         let keepsHouse = upkeep.beginHousekeeping(now: context.now)
         for shard in 1...shardCount where table.store(shard) != nil {
             if table.gate(shard).pointee.hasWitnessed.load(ordering: .relaxed) { passOnOverdueSets(of: shard) }
             guard keepsHouse else { continue }
             let usedUpView = withStream(shard) { stream in
-                stream.keepHouse(context)
+                stream.runHousekeeping(context)
                 return stream.needsNewView ? stream.view : nil
             }
             if let usedUpView { step(.raiseView(shard: shard, above: usedUpView)) }
@@ -100,9 +100,9 @@ extension Node {
     /// S11: the answers do not count, because only the stream lets a witness forget a Set.
     private func passOnOverdueSets(of shard: Int) {
         guard let primary = directory.view(of: shard)?.members.first?.node else { return }
-        let now = surroundings.now
+        let now = environment.now
         for request in withStream(shard, { $0.overdueSets(now: now, retryAt: now + times.silence) }) {
-            surroundings.send(PassOnRequest(request), to: primary, timeoutMilliseconds: UInt32(times.silence)) { _ in }
+            environment.send(PassOnRequest(request), to: primary, timeoutMilliseconds: UInt32(times.silence)) { _ in }
         }
     }
 }

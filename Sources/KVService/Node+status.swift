@@ -14,7 +14,7 @@ extension Node {
     }
 
     func statusWithoutShards(now: MonotonicTime) -> GetStatusResponse {
-        let condition = info.condition.withLock { $0 }
+        let statusInputs = info.statusInputs.withLock { $0 }
         let (epoch, problems, notices) = replication.withLock { ($0.epoch, $0.problems, $0.notices) }
         var status = GetStatusResponse(
             node: name,
@@ -24,24 +24,24 @@ extension Node {
             uptimeMilliseconds: now.milliseconds(since: info.startedAt),
             memoryBytes: UInt64(pool.allocatedBytes),
             memoryLimitBytes: UInt64(pool.limitBytes),
-            mapError: condition.mapError,
-            isDraining: condition.isDraining,
+            mapError: statusInputs.mapError,
+            isDraining: statusInputs.isDraining,
             cluster: cluster.name,
             registry: info.registry,
-            problems: [condition.registryProblem, diskProblem].compactMap(\.self) + condition.securityProblems
+            problems: [statusInputs.registryProblem, diskProblem].compactMap(\.self) + statusInputs.securityProblems
                 + problems,
             notices: notices
         )
-        status.connections = condition.connections
+        status.connections = statusInputs.connections
         return status
     }
 
     package func setSecurityProblems(_ problems: [String]) {
-        info.condition.withLock { $0.securityProblems = problems.map { "\(name): \($0)" } }
+        info.statusInputs.withLock { $0.securityProblems = problems.map { "\(name): \($0)" } }
     }
 
     /// What the node's connections hold, for its status.
-    package func setConnections(_ usage: ConnectionUsage) { info.condition.withLock { $0.connections = usage } }
+    package func setConnections(_ usage: ConnectionUsage) { info.statusInputs.withLock { $0.connections = usage } }
 
     /// What this node does with a shard.
     package func state(of shard: Int) -> ShardState {

@@ -24,7 +24,7 @@ package final class Node: Sendable {
 
     /// Nil = the node keeps its records in memory only.
     let log: NodeLog?
-    let surroundings: any Surroundings
+    let environment: any NodeEnvironment
     let proofs: MembershipProofs
     let info: NodeInfo
 
@@ -74,7 +74,7 @@ package final class Node: Sendable {
         log: RecordLog? = nil,
         found: FoundRecords? = nil,
         isDurableByDefault: Bool = false,
-        surroundings: any Surroundings,
+        environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void = { _ in }
     ) {
         self.name = name
@@ -85,11 +85,11 @@ package final class Node: Sendable {
         self.bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
         self.times = times
         self.ablations = ablations
-        self.surroundings = surroundings
-        self.log = log.map { NodeLog($0, found, isDurableByDefault: isDurableByDefault, now: surroundings.now) }
+        self.environment = environment
+        self.log = log.map { NodeLog($0, found, isDurableByDefault: isDurableByDefault, now: environment.now) }
         self.report = report
         proofs = MembershipProofs(secret: ClusterSecret(cluster.secret))
-        let startedAt = surroundings.now
+        let startedAt = environment.now
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: startedAt)
         replication = Mutex(
             ReplicationCoordinator(
@@ -104,7 +104,7 @@ package final class Node: Sendable {
         directory = ShardDirectory(node: name, shardCount: cluster.shardCount)
         forwarder = Forwarder(
             directory: directory,
-            surroundings: surroundings,
+            environment: environment,
             times: times,
             client: Self.randomNumber(1, of: process) | 1 << 63,
             limitBytes: pool.limitBytes == 0 ? 256 << 20 : max(1 << 20, pool.limitBytes / 8)
@@ -119,7 +119,7 @@ package final class Node: Sendable {
             shardCount: cluster.shardCount,
             limits: limits
         )
-        settings.clockOffset.set(wall: surroundings.wall, at: startedAt)
+        settings.clockOffset.set(wall: environment.wall, at: startedAt)
         table = ShardTable(shardCount: cluster.shardCount, settings: settings)
     }
 

@@ -81,7 +81,7 @@ extension NodeHandler {
         _ output: OutputBuffer
     ) {
         var response = GetShardContentsResponse()
-        response.wallMilliseconds = node.surroundings.wall.milliseconds
+        response.wallMilliseconds = node.environment.wall.milliseconds
         let last = withStream(request.shard) { stream in
             if request.copy?.part == .digests {
                 response.digests = stream.store?.allDigests ?? []

@@ -46,7 +46,7 @@ extension NodeHandler {
             now: now.milliseconds,
             tombstoneRetentionMilliseconds: retention,
             removable: removable,
-            patienceMilliseconds: lag,
+            maxExpiryLagMilliseconds: lag,
             budget: budget
         ) { key in
             guard mayExpire, bytes < Self.maxExpiredBytes else { return false }

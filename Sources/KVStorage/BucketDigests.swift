@@ -52,13 +52,13 @@ struct BucketDigests {
 
     /// Adds a record, or takes it out. Only live ones count.
     @inline(__always)
-    func toggle(_ header: EntryHeader, _ fingerprint: UInt64) {
+    func toggle(_ header: StoredRecordHeader, _ fingerprint: UInt64) {
         if header.isLive { change(fingerprint, by: Self.element(header.version, fingerprint)) }
     }
 
     /// A record has taken the place of another one of its key.
     @inline(always)
-    func replace(_ old: EntryHeader, with new: EntryHeader, _ fingerprint: UInt64) {
+    func replace(_ old: StoredRecordHeader, with new: StoredRecordHeader, _ fingerprint: UInt64) {
         let oldElement = old.isLive ? Self.element(old.version, fingerprint) : 0
         let newElement = new.isLive ? Self.element(new.version, fingerprint) : 0
         change(fingerprint, by: oldElement ^ newElement)

@@ -9,7 +9,7 @@ package import KVCore
 package struct BulkLoader: ~Copyable {
     /// In a bin, before the key and the value.
     private struct Header {
-        let entry: EntryHeader
+        let entry: StoredRecordHeader
         let stripe: Stripe
         let hash: UInt64
         let fingerprint: UInt64
@@ -58,7 +58,7 @@ package struct BulkLoader: ~Copyable {
     ) {
         let (fingerprint, hash) = (RoutingHash.fingerprint(key), keyHash(key))
         let stripe = stores[Int(UInt32(truncatingIfNeeded: fingerprint)) % stores.count].stripe(hash)
-        let entry = EntryHeader(
+        let entry = StoredRecordHeader(
             version: version,
             deadline: expiresAt,
             kind: kind,

@@ -11,7 +11,7 @@ struct SegmentHeader {
 
     static let bytes = 24
 
-    mutating func note(_ entry: EntryHeader) {
+    mutating func note(_ entry: StoredRecordHeader) {
         if entry.kind != .live {
             note(birth: entry.deadline)
         } else if entry.deadline != 0 {
@@ -63,7 +63,7 @@ struct Segment {
     var isFull: Bool { header.pointee.count >= Self.maxCount(capacity: capacity) }
 
     /// Adds an entry whose key is not there. The segment must not be full.
-    func insert(_ entry: Entry, hash: UInt64) {
+    func insert(_ entry: StoredRecord, hash: UInt64) {
         var index = reference.home(hash)
         while !slots[index].isEmpty { index = next(index) }
         let entryHeader = entry.header.pointee
@@ -96,7 +96,7 @@ struct Segment {
 
     /// Calls `body` with every entry. Entries lie scattered in memory: the loop asks for them some slots ahead.
     @inline(__always)
-    func forEach(_ body: (Entry) -> Void) {
+    func forEach(_ body: (StoredRecord) -> Void) {
         for index in 0..<capacity {
             prefetchEntry(at: index + Self.prefetchDistance)
             if !slots[index].isEmpty { body(slots[index].entry) }

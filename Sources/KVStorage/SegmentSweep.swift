@@ -9,7 +9,7 @@ struct SegmentSweep {
     /// And only those of this version or a lesser one.
     let removable: Version
     /// See `ShardStore.sweep`.
-    let patienceMilliseconds: UInt64
+    let maxExpiryLagMilliseconds: UInt64
     /// The part ends once this much was done.
     let budget: Int
     /// See `ShardStore.sweep`.
@@ -76,11 +76,11 @@ struct SegmentSweep {
     }
 
     private mutating func isDue(_ header: SegmentHeader) -> Bool {
-        func isDue(after patience: UInt64) -> Bool {
-            header.earliestDeadline <= now - min(now, patience)
-                || header.earliestBirth < dropBefore - min(dropBefore, patience * Self.tombstoneDelayFactor)
+        func isDue(after lag: UInt64) -> Bool {
+            header.earliestDeadline <= now - min(now, lag)
+                || header.earliestBirth < dropBefore - min(dropBefore, lag * Self.tombstoneDelayFactor)
         }
-        if header.count == 0 || isDue(after: (patienceMilliseconds * UInt64(min(header.count, 512))) >> 9) {
+        if header.count == 0 || isDue(after: (maxExpiryLagMilliseconds * UInt64(min(header.count, 512))) >> 9) {
             return true
         }
         guard isDue(after: 0) else { return false }
@@ -159,7 +159,7 @@ struct SegmentSweep {
     }
 
     /// Reports a value that is past its deadline. It stays until a tombstone replaces it.
-    private mutating func report(_ entry: Entry) {
+    private mutating func report(_ entry: StoredRecord) {
         let header = entry.header.pointee
         guard header.isLive, TimeToLive.isExpired(deadline: header.deadline, now: now), expired(entry.key) else {
             return

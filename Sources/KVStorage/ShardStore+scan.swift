@@ -31,7 +31,7 @@ extension ShardStore {
 struct ScanPage: ~Copyable {
     private struct Candidate {
         var hash: UInt64
-        var entry: Entry
+        var entry: StoredRecord
     }
 
     private let maxBytes: Int
@@ -63,7 +63,7 @@ struct ScanPage: ~Copyable {
     ///
     /// The home slot grows with the hash, and a record lies between its home and the next empty slot. So the records of
     /// one cluster (a run of full slots) have hashes below those of the next cluster, and only a cluster is sorted.
-    mutating func step(_ stripe: Stripe, from position: UInt64, _ show: (Entry) -> Int) -> UInt64 {
+    mutating func step(_ stripe: Stripe, from position: UInt64, _ show: (StoredRecord) -> Int) -> UInt64 {
         let reference = stripe.reference(position)
         cost += MaintenanceCost.segment
         guard let segment = Segment(reference) else { return reference.lastHash(position) }
@@ -99,7 +99,7 @@ struct ScanPage: ~Copyable {
 
     /// Visits the cluster in hash order. Returns the hash after which the step must end, or nil. Records of one hash
     /// stay together, since a cursor cannot tell them apart.
-    private mutating func visitCandidates(_ show: (Entry) -> Int) -> UInt64? {
+    private mutating func visitCandidates(_ show: (StoredRecord) -> Int) -> UInt64? {
         if candidateCount > 1 {
             var cluster = UnsafeMutableBufferPointer(start: candidates, count: candidateCount)
             cluster.sort { $0.hash < $1.hash }

@@ -36,7 +36,7 @@ extension ShardStore {
     ///
     /// - Parameters:
     ///   - removable: tombstones of a greater version stay.
-    ///   - patienceMilliseconds: how long due records in a segment of 512 records or more may wait to be batched;
+    ///   - maxExpiryLagMilliseconds: how long due records in a segment of 512 records or more may wait to be batched;
     ///     in a smaller one, less; tombstones that are due wait four times as long. Looking through a segment
     ///     costs the same for one record that is due as for some.
     ///   - expired: gets the key of each value past its deadline, once or more in each pass, until a write replaces the
@@ -45,7 +45,7 @@ extension ShardStore {
         now: UInt64,
         tombstoneRetentionMilliseconds: UInt64,
         removable: Version,
-        patienceMilliseconds: UInt64 = 0,
+        maxExpiryLagMilliseconds: UInt64 = 0,
         budget: Int,
         expired: (_ key: UnsafeRawBufferPointer) -> Bool
     ) -> SweepResult {
@@ -55,7 +55,7 @@ extension ShardStore {
                     now: now,
                     dropBefore: removable.isNone ? 0 : now - min(now, tombstoneRetentionMilliseconds),
                     removable: removable,
-                    patienceMilliseconds: patienceMilliseconds,
+                    maxExpiryLagMilliseconds: maxExpiryLagMilliseconds,
                     budget: budget,
                     expired: expired,
                     position: position

@@ -6,7 +6,7 @@
 struct Slot {
     @usableFromInline let bits: UInt64
 
-    init(_ entry: Entry, tag: UInt64, time: SlotTime) {
+    init(_ entry: StoredRecord, tag: UInt64, time: SlotTime) {
         bits = tag << 56 | UInt64(time.bits) << 44 | UInt64(UInt(bitPattern: entry.address)) >> 3
     }
 
@@ -22,8 +22,8 @@ struct Slot {
 
     /// Meaningless in an empty slot.
     @inlinable
-    var entry: Entry {
-        unsafe Entry(UnsafeMutableRawPointer(bitPattern: UInt((bits &<< 20) &>> 17)).unsafelyUnwrapped)
+    var entry: StoredRecord {
+        unsafe StoredRecord(UnsafeMutableRawPointer(bitPattern: UInt((bits &<< 20) &>> 17)).unsafelyUnwrapped)
     }
 
     /// Bits of the hash that neither the stripe (the lowest), nor the directory and the home slot (the highest) use.

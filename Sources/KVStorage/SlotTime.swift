@@ -18,7 +18,7 @@ struct SlotTime: Equatable, Sendable {
     @usableFromInline
     init(bits: UInt16) { self.bits = bits }
 
-    init(_ header: EntryHeader) {
+    init(_ header: StoredRecordHeader) {
         if header.isLive {
             bits = header.deadline == 0 ? 0 : Self.unitCount | Self.unit(header.deadline)
         } else {

@@ -4,7 +4,7 @@ extension Stripe {
         let allocatedBytes = allocator.allocatedBytes
         let bytes = slot.pointee.entry.bytes
         guard let address = allocator.relocate(slot.pointee.entry.address, bytes: bytes) else { return nil }
-        slot.pointee = Slot(Entry(address), tag: slot.pointee.tag, time: slot.pointee.time)
+        slot.pointee = Slot(StoredRecord(address), tag: slot.pointee.tag, time: slot.pointee.time)
         let releasedBytes = allocatedBytes - allocator.allocatedBytes
         return MaintenanceCost.change + MaintenanceCost.memory(bytes: bytes + max(0, releasedBytes))
     }

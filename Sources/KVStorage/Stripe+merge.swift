@@ -22,7 +22,7 @@ extension Stripe {
         now: UInt64
     ) -> MergeOutcome {
         let value = kind == .live ? value : UnsafeRawBufferPointer(start: nil, count: 0)
-        let header = EntryHeader(
+        let header = StoredRecordHeader(
             version: version,
             deadline: kind == .live ? expiresAt : now,
             kind: kind,
@@ -52,7 +52,7 @@ extension Stripe {
     }
 
     private func insert(
-        _ header: EntryHeader,
+        _ header: StoredRecordHeader,
         key: UnsafeRawBufferPointer,
         hash: UInt64,
         fingerprint: UInt64,
@@ -74,14 +74,14 @@ extension Stripe {
     @inline(always)
     private func replace(
         _ slot: UnsafeMutablePointer<Slot>,
-        with header: EntryHeader,
+        with header: StoredRecordHeader,
         fingerprint: UInt64,
         value: UnsafeRawBufferPointer,
         ignoresLimit: Bool
     ) -> Bool {
         let old = slot.pointee.entry
         let oldHeader = old.header.pointee
-        let bytes = EntryHeader.bytes + header.keyCount + value.count
+        let bytes = StoredRecordHeader.bytes + header.keyCount + value.count
         if bytes == old.bytes || allocator.usesSameBlock(bytes, old.bytes) {
             old.header.pointee = header
             if let source = value.baseAddress { memcpy(old.keyAddress + header.keyCount, source, value.count) }
@@ -104,7 +104,7 @@ extension Stripe {
     }
 
     /// Adds a record to the counters, or takes it out.
-    func count(_ header: EntryHeader, by amount: Int) {
+    func count(_ header: StoredRecordHeader, by amount: Int) {
         if header.isLive {
             state.pointee.liveCount += Int32(truncatingIfNeeded: amount)
             state.pointee.liveBytes += amount * (header.keyCount + Int(header.valueCount))
@@ -114,14 +114,14 @@ extension Stripe {
     }
 
     private func makeEntry(
-        _ header: EntryHeader,
+        _ header: StoredRecordHeader,
         key: UnsafeRawBufferPointer,
         value: UnsafeRawBufferPointer,
         headroom: Headroom
-    ) -> Entry? {
-        let bytes = EntryHeader.bytes + key.count + value.count
+    ) -> StoredRecord? {
+        let bytes = StoredRecordHeader.bytes + key.count + value.count
         guard let block = allocator.allocate(bytes, headroom: headroom) else { return nil }
-        let entry = Entry(block)
+        let entry = StoredRecord(block)
         entry.header.initialize(to: header)
         if let source = key.baseAddress { memcpy(entry.keyAddress, source, key.count) }
         if let source = value.baseAddress { memcpy(entry.keyAddress + key.count, source, value.count) }

@@ -84,7 +84,7 @@ public struct Stripe {
     @usableFromInline @inline(never)
     func prefetchRest(_ address: UnsafeMutableRawPointer) {
         let bytes = min(state.pointee.liveBytes / Int(state.pointee.liveCount), 1088)
-        for offset in stride(from: Self.smallBytes, to: EntryHeader.bytes + bytes, by: 64) {
+        for offset in stride(from: Self.smallBytes, to: StoredRecordHeader.bytes + bytes, by: 64) {
             linux_prefetch(address + offset)
         }
     }

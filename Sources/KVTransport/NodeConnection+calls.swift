@@ -40,13 +40,13 @@ extension NodeConnection {
         }
     }
 
-    /// Sends a request and waits for its answer until `deadline`, but at most about `patience` milliseconds.
+    /// Sends a request and waits for its answer until `deadline`, but at most about `lateAfter` milliseconds.
     @inline(__always)
-    func attempt(_ request: some RequestMessage, now: Int64, deadline: Int64, patience: Int64) async -> Outcome {
+    func attempt(_ request: some RequestMessage, now: Int64, deadline: Int64, lateAfter: Int64) async -> Outcome {
         // Round up, so that many waits end together and need few scans of the table. The result is later than `now`,
         // which is rounded down.
-        let grain = max(1, patience / 8)
-        let leavesAt = ((now + patience) / grain + 1) * grain
+        let grain = max(1, lateAfter / 8)
+        let leavesAt = ((now + lateAfter) / grain + 1) * grain
         return await suspend { send(request, now: now, deadline: deadline, leavesAt: leavesAt, .task($0)) }
     }
 
@@ -253,9 +253,9 @@ extension NodeConnection.State {
 
     /// A caller has given up a request that may have left. Nothing may be due any more, or nothing has come for long:
     /// only the answer to a PING shows then that the server lives.
-    mutating func givenUp(now: Int64, patienceMilliseconds: Int64) {
+    mutating func givenUp(now: Int64, pingAfterMilliseconds: Int64) {
         guard case .open = phase, pingedAt == nil else { return }
-        guard calls.count == 0 || now - (silentSince ?? now) >= patienceMilliseconds else { return }
+        guard calls.count == 0 || now - (silentSince ?? now) >= pingAfterMilliseconds else { return }
         pingedAt = now
         append(FrameHeader(type: .ping), UnsafeRawBufferPointer(start: nil, count: 0))
     }

@@ -223,7 +223,7 @@ extension NodeConnection {
             guard case .open = state.phase, call.isAppended else { return (call, false) }
             let header = FrameHeader(type: .cancel, requestID: number)
             state.append(header, UnsafeRawBufferPointer(start: nil, count: 0))
-            state.givenUp(now: Self.now, patienceMilliseconds: Self.pingMilliseconds)
+            state.givenUp(now: Self.now, pingAfterMilliseconds: Self.pingMilliseconds)
             return (call, state.scheduleFlush())
         }
         if mustFlush { eventLoop.execute { self.flush() } }
@@ -263,7 +263,7 @@ extension NodeConnection {
             state.isTimerDue = false
             let silence = state.silentSince.map { now - $0 } ?? 0
             let isSilent = !expired.isEmpty && silence >= options.silenceMilliseconds
-            if !expired.isEmpty { state.givenUp(now: now, patienceMilliseconds: Self.pingMilliseconds) }
+            if !expired.isEmpty { state.givenUp(now: now, pingAfterMilliseconds: Self.pingMilliseconds) }
             return (expired, left, timerAt, isSilent, state.scheduleFlush(), isDrained(state))
         }
         if timerAt != .max { setTimer(at: timerAt) }

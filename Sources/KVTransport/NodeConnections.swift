@@ -102,12 +102,12 @@ package final class NodeConnections: RequestSender {
         _ request: Request,
         to node: String,
         timeoutMilliseconds: UInt32,
-        patienceMilliseconds: UInt32
+        lateAfterMilliseconds: UInt32
     ) async throws(RPCError) -> Attempt<Request.Response> {
         let now = NodeConnection.now
         let deadline = now + Int64(timeoutMilliseconds)
-        let patience = Int64(patienceMilliseconds)
-        switch await (try connection(to: node)).attempt(request, now: now, deadline: deadline, patience: patience) {
+        let lateAfter = Int64(lateAfterMilliseconds)
+        switch await (try connection(to: node)).attempt(request, now: now, deadline: deadline, lateAfter: lateAfter) {
         case .reply(let frame):
             if frame.isOK { return .answered(try frame.decode(Request.Response.self)) }
             throw frame.error
@@ -155,7 +155,7 @@ package final class NodeConnections: RequestSender {
     }
 
     /// The errors of recent attempts to connect, by node, where the wrong peer answered or TLS failed.
-    package var strangers: [String: String] {
+    package var wrongPeers: [String: String] {
         let recently = NodeConnection.now - 3 * ConnectBackoff.lastMilliseconds
         return state.withLock { $0.nodes }.compactMapValues {
             $0.lastError?.reason == .stranger && $0.backoff.retryAt > recently ? $0.lastError?.message : nil

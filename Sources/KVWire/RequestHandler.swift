@@ -45,9 +45,9 @@ public struct RequestFrame {
     }
 
     /// Whether the request has a timeout of at most this value. A Store is never shed, because later Stores need it.
-    package func waitsNoLonger(than patienceMilliseconds: UInt32) -> Bool {
+    package func hasTimeoutNoLonger(than limitMilliseconds: UInt32) -> Bool {
         // Without a timeout it is 0: such a caller waits for ever.
-        timeoutMilliseconds &- 1 < patienceMilliseconds && method != .store
+        timeoutMilliseconds &- 1 < limitMilliseconds && method != .store
     }
 }
 

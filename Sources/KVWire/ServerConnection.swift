@@ -153,7 +153,7 @@ package struct ServerConnection: ~Copyable {
         }
         let request = RequestFrame(header, payload: payload, connection: number)
         var begun = Begun(consumed: FrameHeader.byteCount + payload.count, method: request.method)
-        if request.waitsNoLonger(than: refusedTimeout) {
+        if request.hasTimeoutNoLonger(than: refusedTimeout) {
             Overload.refuse(header.requestID, to: output)
         } else if !isCancelled(header.requestID, in: input.rest(behind: begun.consumed)) {
             begun.rest = handler.begin(request, now: now, output: output)
@@ -212,7 +212,7 @@ package struct ServerConnection: ~Copyable {
                             return Progress(consumed: parsed, bytesNeeded: 0, closes: false, awaitsTurn: true)
                         }
                     }
-                    if request.waitsNoLonger(than: refusedTimeout) {
+                    if request.hasTimeoutNoLonger(than: refusedTimeout) {
                         if count > 0 { break scan }
                         Overload.refuse(header.requestID, to: output)
                         parsed += FrameHeader.byteCount + payload.count

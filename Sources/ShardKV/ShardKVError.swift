@@ -68,7 +68,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         /// A text for people.
         public let message: String
         /// The node's address leads to another node or cluster, or TLS failed.
-        package var isStranger = false
+        package var isWrongPeer = false
         /// The node reported a temporary failure, or that the shard is elsewhere.
         package var isTransient = false
 
@@ -125,7 +125,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
             replicaFailures: failure.replicas.map { replica in
                 let code = Code(status: replica.error.code)
                 var failure = ReplicaFailure(node: replica.node, code: code, message: replica.error.message)
-                failure.isStranger = replica.error.reason == .stranger
+                failure.isWrongPeer = replica.error.reason == .stranger
                 failure.isTransient = replica.error.isTransient
                 return failure
             }

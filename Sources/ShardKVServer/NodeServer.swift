@@ -58,7 +58,7 @@ package final class NodeServer: Service {
     private let logger: Logger
     private let membership: Membership
     private let publisher: MapPublisher
-    private let surroundings: ServerSurroundings
+    private let environment: ServerEnvironment
     private let node: Node
     private let server: EpollServer
     private let data: DataDirectory?
@@ -139,7 +139,7 @@ package final class NodeServer: Service {
         let times = ReplicationTimes()
         var peerOptions = ConnectionOptions(memberOf: identity, node: configuration.node, process: membership.process)
         peerOptions.tls = peerTLS
-        surroundings = ServerSurroundings(
+        environment = ServerEnvironment(
             registry: membership.registry,
             times: times,
             options: peerOptions,
@@ -165,12 +165,12 @@ package final class NodeServer: Service {
             log: data?.log,
             found: data?.found,
             isDurableByDefault: configuration.isDurableByDefault,
-            surroundings: surroundings,
+            environment: environment,
             report: { logger.report($0) }
         )
         self.node = node
         node.setMapError(mapError)
-        server = Self.makeServer(configuration, at: address, logger, node, surroundings.dialer)
+        server = Self.makeServer(configuration, at: address, logger, node, environment.dialer)
         try Self.listen(server, configuration, membership, logger)
         let incarnation = try await membership.register(at: address, disk: data?.found.disk)
         if let reason = data?.begin(incarnation: incarnation) {
@@ -247,7 +247,7 @@ package final class NodeServer: Service {
 
     /// What the node counts, for monitoring.
     var reading: NodeReading {
-        let now = surroundings.now
+        let now = environment.now
         return NodeReading(
             status: node.status(now: now),
             replication: node.replicationGauges,
@@ -297,7 +297,7 @@ package final class NodeServer: Service {
 
     private func take(_ snapshot: RegistrySnapshot) {
         node.registryChanged(snapshot.entries)
-        surroundings.update(node.addresses)
+        environment.update(node.addresses)
     }
 
     private func followSecurity() {
@@ -305,7 +305,7 @@ package final class NodeServer: Service {
         let neighbours = SecurityFollower.Neighbours(
             host: addresses[node.name]?.host,
             hasOtherNodes: addresses.count > 1,
-            strangers: surroundings.dialer.strangers
+            wrongPeers: environment.dialer.wrongPeers
         )
         node.setSecurityProblems(security.refresh(neighbours))
     }

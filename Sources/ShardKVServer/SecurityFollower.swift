@@ -12,7 +12,7 @@ final class SecurityFollower: Sendable {
         var host: String?
         var hasOtherNodes: Bool
         /// Why no connection to a node is possible although its address answers, by the node's name.
-        var strangers: [String: String]
+        var wrongPeers: [String: String]
     }
 
     private static let warningSeconds = 14 * 86_400
@@ -87,7 +87,7 @@ final class SecurityFollower: Sendable {
             return ["clients refuse the certificate: it is not for \(host); make one that names this address"]
         }
         let advice = security.isMapSecure && !security.hasAuthority ? "; this node has no --tls-ca" : ""
-        return neighbours.strangers.sorted { $0.key < $1.key }.map { "cannot connect to \($0): \($1)\(advice)" }
+        return neighbours.wrongPeers.sorted { $0.key < $1.key }.map { "cannot connect to \($0): \($1)\(advice)" }
     }
 
     private var expiry: String? {

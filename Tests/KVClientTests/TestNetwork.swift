@@ -165,7 +165,7 @@ final class TestNetwork: ClusterSender {
         _ request: Request,
         to node: String,
         timeoutMilliseconds: UInt32,
-        patienceMilliseconds: UInt32
+        lateAfterMilliseconds: UInt32
     ) async throws(RPCError) -> Attempt<Request.Response> {
         let call = LateCall<Request.Response>()
         let cancel = start(request, to: node, timeoutMilliseconds: timeoutMilliseconds, call.end)

@@ -49,7 +49,7 @@ final class Server {
             serverVersion: "test",
             log: durableLog,
             isDurableByDefault: durableLog != nil,
-            surroundings: world
+            environment: world
         )
         handler = node.makeHandler(answers: world)
         connection = ServerConnection(limits: limits, number: 1)
@@ -254,7 +254,7 @@ struct Pending<Response: Message> {
 }
 
 /// A world with a registry. The test moves its clock, and answers what the node asks of other nodes.
-final class World: Surroundings, LateAnswers {
+final class World: NodeEnvironment, LateAnswers {
     private let registry = Mutex(RegistryTable())
     private let timers = Mutex<[@Sendable () -> Void]>([])
     private let answers = Mutex<[LateAnswer]>([])

@@ -102,7 +102,7 @@ extension ShardStore {
         now: UInt64,
         retention: UInt64 = 60_000,
         removable: Version = Version(rawValue: .max),
-        patience: UInt64 = 0,
+        lag: UInt64 = 0,
         budget: Int
     ) -> SweepResult {
         var keys: Set<[UInt8]> = []
@@ -110,7 +110,7 @@ extension ShardStore {
             now: now,
             tombstoneRetentionMilliseconds: retention,
             removable: removable,
-            patienceMilliseconds: patience,
+            maxExpiryLagMilliseconds: lag,
             budget: budget
         ) { keys.insert(Array($0)).inserted }
         for key in keys {

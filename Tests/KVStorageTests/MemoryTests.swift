@@ -24,9 +24,9 @@ struct MemoryTests {
     func aKeyOf16BytesWithAValueOf32Takes72() {
         let pool = MemoryPool(hashSeed: 1)
         defer { withExtendedLifetime(pool) {} }
-        #expect(MemoryLayout<EntryHeader>.size == EntryHeader.bytes)
+        #expect(MemoryLayout<StoredRecordHeader>.size == StoredRecordHeader.bytes)
         #expect(MemoryLayout<SegmentHeader>.size == SegmentHeader.bytes)
-        #expect(pool.allocator.capacity(EntryHeader.bytes + 16 + 32) == 72)
+        #expect(pool.allocator.capacity(StoredRecordHeader.bytes + 16 + 32) == 72)
     }
 
     @Test
@@ -101,7 +101,7 @@ struct MemoryTests {
             store.merge(Record(key: bytes("\(number)"), value: [1], version: version, expiresAt: expiresAt), now: 1)
         }
         func expired(_ now: UInt64) -> Int {
-            store.sweepSlice(now: now, patience: 4_000, budget: .max).expired
+            store.sweepSlice(now: now, lag: 4_000, budget: .max).expired
         }
         #expect(expired(11_999) == 0)
         #expect(expired(12_000) == 1)
@@ -116,7 +116,7 @@ struct MemoryTests {
             store.merge(Record(key: bytes("\(number)"), value: [], version: version, kind: kind), now: 1_000)
         }
         func dropped(_ now: UInt64) -> Int {
-            store.sweepSlice(now: now, patience: 4_000, budget: .max).dropped
+            store.sweepSlice(now: now, lag: 4_000, budget: .max).dropped
         }
         #expect(dropped(69_000) == 0)
         #expect(dropped(69_001) == 1)
@@ -130,7 +130,7 @@ struct MemoryTests {
             let version = Version(rawValue: 1)
             store.merge(Record(key: bytes("\(number)"), value: [1], version: version, expiresAt: 10_000), now: 1)
         }
-        let result = store.sweepSlice(now: 10_000, patience: 7_000, budget: .max)
+        let result = store.sweepSlice(now: 10_000, lag: 7_000, budget: .max)
         #expect(result.expired > 128)
         #expect(result.expired < 64 * 256)
     }

@@ -9,7 +9,7 @@ struct SlotTimeTests {
     private static let hour: UInt64 = 3_600_000
 
     private static func time(_ deadline: UInt64, _ kind: RecordKind) -> SlotTime {
-        SlotTime(EntryHeader(version: .none, deadline: deadline, kind: kind, keyCount: 1, valueCount: 0))
+        SlotTime(StoredRecordHeader(version: .none, deadline: deadline, kind: kind, keyCount: 1, valueCount: 0))
     }
 
     @Test(arguments: 0..<8)

@@ -57,11 +57,13 @@ struct HostileMessageTests {
     }
 
     @Test func aStoreWithTheViewsOfThousandsOfShardsFits() {
-        let view = HeartbeatResponse.Entry(key: "shard/1000", value: .init(repeating: 32, count: 80), revision: 1)
+        let view = HeartbeatResponse.ViewEntry(key: "shard/1000", value: .init(repeating: 32, count: 80), revision: 1)
         let decoder = RequestDecoder()
         StoreRequest(runs: [1], now: 1, views: .init(repeating: view, count: 10_000)).encoded().withUnsafeBytes {
             decoder.reset(firstPayloadBytes: $0.count)
-            let views = decoder.store($0).map { [HeartbeatResponse.Entry]($0.pointee.views, count: $0.pointee.n_views) }
+            let views = decoder.store($0).map {
+                [HeartbeatResponse.ViewEntry]($0.pointee.views, count: $0.pointee.n_views)
+            }
             #expect(views?.count == 10_000 && views?.last == view)
         }
     }

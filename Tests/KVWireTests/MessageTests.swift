@@ -197,7 +197,7 @@ struct MessageTests {
     }
 
     @Test(arguments: byteStrings) func streams(bytes: [UInt8]) throws {
-        let views = [HeartbeatResponse.Entry(key: "shard/1", value: bytes, revision: .max)]
+        let views = [HeartbeatResponse.ViewEntry(key: "shard/1", value: bytes, revision: .max)]
         try roundTrip(StoreRequest(runs: bytes, now: 1))
         try roundTrip(StoreRequest(runs: bytes, now: .max, flushes: true, views: views))
         try roundTrip(StoreResponse(positions: bytes))

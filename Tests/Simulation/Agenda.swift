@@ -1,19 +1,19 @@
 /// The simulated world's events, in the order of their times; those of one time in the order they were planned.
 struct Agenda {
-    private struct Entry {
+    private struct Event {
         var time: UInt64
         var number: UInt64
         var action: () -> Void
 
-        func precedes(_ other: Entry) -> Bool { (time, number) < (other.time, other.number) }
+        func precedes(_ other: Event) -> Bool { (time, number) < (other.time, other.number) }
     }
 
-    private var heap: [Entry] = []
+    private var heap: [Event] = []
     private var lastNumber: UInt64 = 0
 
     mutating func plan(at time: UInt64, _ action: @escaping () -> Void) {
         lastNumber += 1
-        heap.append(Entry(time: time, number: lastNumber, action: action))
+        heap.append(Event(time: time, number: lastNumber, action: action))
         var child = heap.count - 1
         while child > 0, heap[child].precedes(heap[(child - 1) / 2]) {
             heap.swapAt(child, (child - 1) / 2)

@@ -215,14 +215,14 @@ package final class SimulatedCluster: @unchecked Sendable {
         lastProcess += 1
         let number = lastProcess
         let clock = ProcessClock(clocks[name] ?? MachineClock(), now: now)
-        let surroundings = SimulatedSurroundings(cluster: self, name: name, process: number, clock: clock)
+        let environment = SimulatedEnvironment(cluster: self, name: name, process: number, clock: clock)
         let pool = MemoryPool(limitBytes: memoryLimits[name] ?? 0, hashSeed: random.next())
         var data: StoredData?
         if hasDisks {
             let disk = disk(name)
             if !disk.isPowered { disk.restart() }
             do {
-                data = try StoredData(disk, cluster: identity, node: name, pool: pool, now: surroundings.now)
+                data = try StoredData(disk, cluster: identity, node: name, pool: pool, now: environment.now)
             } catch {
                 log("\(name) can't start: \(error)")
                 return after(100) { if self.processes[name] == nil { self.start(name) } }
@@ -242,7 +242,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             times: times,
             ablations: ablations,
             isDurableByDefault: isDurableByDefault && hasDisks,
-            surroundings: surroundings,
+            environment: environment,
             report: { [unowned self] event in
                 reports.append((name, event))
                 log("\(name): \(event)")

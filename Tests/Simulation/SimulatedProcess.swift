@@ -22,7 +22,7 @@ package final class SimulatedProcess {
     private var lastCall = 0
     /// When the loop runs its next pass, by the steady clock.
     private var nextPass = MonotonicTime.max
-    private let surroundings: any Surroundings
+    private let environment: any NodeEnvironment
     private let pool: MemoryPool
     private let answers = Answers()
     private let output = OutputBuffer()
@@ -47,12 +47,12 @@ package final class SimulatedProcess {
         times: ReplicationTimes,
         ablations: Set<Ablation>,
         isDurableByDefault: Bool,
-        surroundings: any Surroundings,
+        environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void
     ) {
         self.name = name
         self.number = number
-        self.surroundings = surroundings
+        self.environment = environment
         self.pool = pool
         log = data?.log
         flushedAt = startedAt
@@ -69,7 +69,7 @@ package final class SimulatedProcess {
             log: data?.log,
             found: data?.found,
             isDurableByDefault: isDurableByDefault,
-            surroundings: surroundings,
+            environment: environment,
             report: report
         )
         handler = node.makeHandler(answers: answers)
@@ -130,7 +130,7 @@ package final class SimulatedProcess {
         let time = now + milliseconds
         guard time < nextPass else { return }
         nextPass = time
-        surroundings.after(milliseconds: milliseconds) { [pass = Pass(process: self)] in pass.process?.endPass(time) }
+        environment.after(milliseconds: milliseconds) { [pass = Pass(process: self)] in pass.process?.endPass(time) }
     }
 
     private struct Pass: @unchecked Sendable { weak var process: SimulatedProcess? }
@@ -144,7 +144,7 @@ package final class SimulatedProcess {
     }
 
     /// By the steady clock.
-    var now: MonotonicTime { surroundings.now }
+    var now: MonotonicTime { environment.now }
 
     private func introduce(_ cluster: ClusterIdentity, _ connection: UInt64) {
         let claim = ClusterSecret.Claim(

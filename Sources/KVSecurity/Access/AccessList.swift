@@ -7,7 +7,7 @@
 /// ```
 /// A name has two tokens at most, both valid: so they can be changed without an outage.
 package struct AccessList: Sendable, Hashable {
-    package struct Entry: Sendable, Hashable {
+    package struct Credential: Sendable, Hashable {
         package enum Proof: Sendable, Hashable {
             case token(TokenDigest)
             case certificate
@@ -38,7 +38,7 @@ package struct AccessList: Sendable, Hashable {
 
     package static let maxTokensPerName = 2
 
-    private var tokens: [TokenDigest: Entry] = [:]
+    private var tokens: [TokenDigest: Credential] = [:]
     private var certificates: [String: Permissions] = [:]
 
     package init() {}
@@ -64,7 +64,7 @@ package struct AccessList: Sendable, Hashable {
     }
 
     /// Nil = an empty line, or a comment.
-    package static func entry(_ line: some StringProtocol, number: Int) throws(Fault) -> Entry? {
+    package static func entry(_ line: some StringProtocol, number: Int) throws(Fault) -> Credential? {
         let words = line.prefix { $0 != "#" }.split(whereSeparator: \.isWhitespace)
         if words.isEmpty { return nil }
         func fault(_ what: String) -> Fault { Fault(description: "line \(number): \(what)") }
@@ -75,12 +75,12 @@ package struct AccessList: Sendable, Hashable {
         // The messages do not quote the word, because it may be a token.
         if AccessToken(words[2]) != nil { throw fault("the third word is a token itself: write its SHA-256") }
         if words[2] == "certificate" {
-            return Entry(name: String(words[0]), permissions: permissions, proof: .certificate)
+            return Credential(name: String(words[0]), permissions: permissions, proof: .certificate)
         }
         guard let digest = TokenDigest(hexadecimal: words[2]) else {
             throw fault("the third word is neither a SHA-256 in 64 digits nor \"certificate\"")
         }
-        return Entry(name: String(words[0]), permissions: permissions, proof: .token(digest))
+        return Credential(name: String(words[0]), permissions: permissions, proof: .token(digest))
     }
 
     /// Nil = the token is not known.

@@ -45,14 +45,14 @@ package final class Dialer: Sendable {
 
     private struct State {
         var addresses: [String: Address] = [:]
-        var strangers: [String: (message: String, seenAt: LoopTime)] = [:]
+        var wrongPeers: [String: (message: String, seenAt: LoopTime)] = [:]
         /// Requests of other threads, for the first loop.
         var queued: [any DialedRequest] = []
         var firstLoop: LoopMailbox?
     }
 
-    /// How long a failed attempt stays in `strangers`.
-    private static let strangerMilliseconds: UInt64 = 3000
+    /// How long a failed attempt stays in `wrongPeers`.
+    private static let wrongPeerMilliseconds: UInt64 = 3000
 
     /// Holds the `LoopDialer` of a loop's thread.
     static let threadKey = {
@@ -75,10 +75,10 @@ package final class Dialer: Sendable {
     }
 
     /// The errors of recent attempts to connect, by node, where the wrong peer answered or TLS failed.
-    package var strangers: [String: String] {
+    package var wrongPeers: [String: String] {
         let now = Self.now
-        return state.withLock { $0.strangers }.compactMapValues {
-            $0.seenAt + Self.strangerMilliseconds > now ? $0.message : nil
+        return state.withLock { $0.wrongPeers }.compactMapValues {
+            $0.seenAt + Self.wrongPeerMilliseconds > now ? $0.message : nil
         }
     }
 
@@ -116,6 +116,6 @@ package final class Dialer: Sendable {
     /// - Parameter failure: nil = the node was reached.
     func noteAttempt(at node: String, failure: RPCError?) {
         let now = Self.now
-        state.withLock { $0.strangers[node] = failure.flatMap { $0.reason == .stranger ? ($0.message, now) : nil } }
+        state.withLock { $0.wrongPeers[node] = failure.flatMap { $0.reason == .stranger ? ($0.message, now) : nil } }
     }
 }

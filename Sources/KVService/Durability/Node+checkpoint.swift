@@ -72,12 +72,12 @@ extension Node {
         // ones.
         if log.hasFoundLess, log.hasFound || replication.withLock(\.isMergingDisks) { return nil }
         let isWorthIt = log.records.wantsCheckpoint(liveBytes: pool.allocatedBytes)
-        if let shortage = log.shortage.withLock({ $0 }), surroundings.now < shortage.retryAt { return nil }
+        if let shortage = log.shortage.withLock({ $0 }), environment.now < shortage.retryAt { return nil }
         guard isWanted || isWorthIt || log.needsCheckpoint || hasGivenShardsAway(log) else {
             log.shortage.withLock { $0 = nil }
             return nil
         }
-        let number = log.checkpointBegins(now: surroundings.now)
+        let number = log.checkpointBegins(now: environment.now)
         do throws(DiskError) {
             let files = try log.records.beginCheckpoint(bytes: checkpointBytes(log))
             log.shortage.withLock { $0 = nil }
@@ -92,7 +92,7 @@ extension Node {
         log.checkpointEnded(number, isComplete: false)
         guard error.isFull else { return }
         let bytes = checkpointBytes(log)
-        log.shortage.withLock { $0 = (bytes, surroundings.now + Self.retryMilliseconds) }
+        log.shortage.withLock { $0 = (bytes, environment.now + Self.retryMilliseconds) }
     }
 
     /// Whether all planned moves are over and the disk still has records of shards that left. A restore from it would
@@ -137,12 +137,12 @@ extension Node {
             if run.cursor == .start { run.store = store }
             // What has come into another store since is in the log behind the checkpoint's beginning.
             guard let store, store === run.store else { return nil }
-            let (start, work) = (surroundings.stopwatch, surroundings.workNanoseconds)
+            let (start, work) = (environment.stopwatch, environment.workNanoseconds)
             defer {
                 log.slices.withLock {
                     $0.note(
-                        nanoseconds: surroundings.stopwatch.nanoseconds(since: start),
-                        work: surroundings.workNanoseconds - work
+                        nanoseconds: environment.stopwatch.nanoseconds(since: start),
+                        work: environment.workNanoseconds - work
                     )
                 }
             }

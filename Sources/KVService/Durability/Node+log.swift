@@ -13,7 +13,7 @@ extension Node {
     @discardableResult
     package func flushLog() -> Bool {
         guard let log else { return false }
-        log.flush(now: surroundings.now)
+        log.flush(now: environment.now)
         let reason = log.records.state.reason
         if log.isReported.exchange(reason != nil, ordering: .relaxed) != (reason != nil) {
             report(reason.map { .diskFails($0) } ?? .diskWell)
@@ -43,7 +43,7 @@ extension Node {
         guard let log, !ablations.contains(.kept) else { return completion(true) }
         log.whenFlushed(shard, lossCount: losses) { [self] isKept in
             if isKept || log.records.state.takesLiveRecords { return completion(isKept) }
-            surroundings.after(milliseconds: times.heartbeat) { self.whenKept(shard, since: losses, completion) }
+            environment.after(milliseconds: times.heartbeat) { self.whenKept(shard, since: losses, completion) }
         }
     }
 
@@ -78,7 +78,7 @@ extension Node {
     func isDiskStalled(_ log: NodeLog) -> Bool { diskDelay(log) > 5000 }
 
     private func diskDelay(_ log: NodeLog) -> UInt64 {
-        log.records.backlog(now: surroundings.now.milliseconds).milliseconds
+        log.records.backlog(now: environment.now.milliseconds).milliseconds
     }
 }
 

@@ -67,14 +67,14 @@ final class DifferenceCopy: Sendable {
     }
 
     @Sendable private func compare(_ page: GetShardContentsResponse) {
-        clockOffset.set(wall: WallTime(milliseconds: page.wallMilliseconds), at: node.surroundings.now)
+        clockOffset.set(wall: WallTime(milliseconds: page.wallMilliseconds), at: node.environment.now)
         guard let differences = copier.withStore({ $0.differences(with: found, from: page.digests) }) else { return }
         buckets.withLock { $0 = differences }
     }
 
     /// The log has these values already.
     @Sendable private func moveConfirmed(_ values: [ShardValue], to store: ShardStore) {
-        let (buckets, context) = (buckets.withLock { $0 }, StreamContext(now: node.surroundings.now, appender: nil))
+        let (buckets, context) = (buckets.withLock { $0 }, StreamContext(now: node.environment.now, appender: nil))
         for value in values where value.kind == .live {
             if value.key.withUnsafeBytes({ found.isInBuckets($0, buckets) }) { continue }
             if copier.put(value, in: store, ignoresLimit: true, context) { _ = remove(value.key) }
@@ -116,14 +116,14 @@ final class DifferenceCopy: Sendable {
         _ completion: @escaping ShardCopier.Completion
     ) {
         var values: [ShardValue] = []
-        let wall = clockOffset.wall(at: node.surroundings.now)
+        let wall = clockOffset.wall(at: node.environment.now)
         let next = found.scan(from: cursor, maxBytes: 1 << 20, budget: ShardCopier.sliceBudget) { record in
             values.append(ShardValue(record, now: wall))
             return true
         }
         guard copier.withStore({ body(values, $0) }) != nil else { return completion(.failure(.replicaEnded)) }
         guard let next else { return completion(.success(())) }
-        node.surroundings.after(milliseconds: 1) { self.forEachSlice(from: next, body, completion) }
+        node.environment.after(milliseconds: 1) { self.forEachSlice(from: next, body, completion) }
     }
 
     private func remove(_ key: [UInt8]) -> Version? {

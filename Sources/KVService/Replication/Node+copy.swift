@@ -41,7 +41,7 @@ struct ShardCopier: Sendable {
             maxPageBytes: node.copies.pageBytes,
             copy: part
         )
-        node.surroundings.send(request, to: source, timeoutMilliseconds: UInt32(node.times.bulk)) { result in
+        node.environment.send(request, to: source, timeoutMilliseconds: UInt32(node.times.bulk)) { result in
             do throws(RPCError) {
                 let page = try result.get()
                 try take(page)
@@ -52,8 +52,8 @@ struct ShardCopier: Sendable {
                     guard !page.nextPageToken.isEmpty else { return completion(.success(())) }
                     copy(part, from: page.nextPageToken, visit: visit, completion)
                 }
-                let pause = part.part == .disk ? 0 : node.copies.pause(after: bytes, now: node.surroundings.now)
-                if pause == 0 { next() } else { node.surroundings.after(milliseconds: pause, next) }
+                let pause = part.part == .disk ? 0 : node.copies.pause(after: bytes, now: node.environment.now)
+                if pause == 0 { next() } else { node.environment.after(milliseconds: pause, next) }
             } catch { completion(.failure(error)) }
         }
     }
@@ -111,7 +111,7 @@ struct ShardCopier: Sendable {
         since start: MonotonicTime? = nil,
         _ completion: @escaping Completion
     ) {
-        let now = node.surroundings.now
+        let now = node.environment.now
         let start = start ?? now
         switch node.withStream(shard, { $0.generation == generation ? isReached($0) : nil }) {
         case nil: completion(.failure(.replicaEnded))
@@ -119,7 +119,7 @@ struct ShardCopier: Sendable {
         case false? where now > start + node.times.silence:
             completion(.failure(RPCError(.unavailable, "the primary's stream does not arrive", reason: .notReady)))
         case false?:
-            node.surroundings.after(milliseconds: 2 + now.milliseconds(since: start) / 2) {
+            node.environment.after(milliseconds: 2 + now.milliseconds(since: start) / 2) {
                 wait(until: isReached, since: start, completion)
             }
         }
@@ -144,7 +144,7 @@ extension Node {
     func copy(_ shard: Int, joined: UInt64, from source: String) {
         let copier = ShardCopier(self, shard: shard, from: source, view: joined)
         let losses = diskLosses
-        copies.begin(shard, from: source, now: surroundings.now)
+        copies.begin(shard, from: source, now: environment.now)
         let pages: [@Sendable (@escaping ShardCopier.Completion) -> Void] = [
             { [self] next in
                 guard let log, let found = log.found(shard) else {
@@ -197,7 +197,7 @@ extension Node {
             after: after,
             views: entry.map { [$0] } ?? []
         )
-        surroundings.send(request, to: copier.source, timeoutMilliseconds: UInt32(isLarge ? times.bulk : times.silence))
+        environment.send(request, to: copier.source, timeoutMilliseconds: UInt32(isLarge ? times.bulk : times.silence))
         {
             [self] result in
             guard case .success(let response) = result else {
@@ -232,13 +232,13 @@ extension Node {
         guard let log, let found = log.found(copier.shard) else { return end(.success(())) }
         var page = GetShardContentsResponse()
         page.horizon = found.horizon
-        let wall = surroundings.wall
+        let wall = environment.wall
         let next = found.scan(from: cursor, maxBytes: copies.pageBytes, budget: ShardCopier.sliceBudget) {
             page.values.append(ShardValue($0, now: wall))
             return true
         }
         do { try copier.take(page) } catch { return end(.failure(error)) }
-        if let next { return surroundings.after(milliseconds: 1) { self.mergeFound(copier, from: next, end) } }
+        if let next { return environment.after(milliseconds: 1) { self.mergeFound(copier, from: next, end) } }
         log.removeFound(copier.shard)
         reclamation.retire(found)
         end(.success(()))

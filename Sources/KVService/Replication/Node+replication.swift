@@ -21,7 +21,7 @@ extension Node {
     package func tick() {
         step(.tick)
         tickStreams()
-        log?.noteClocks(now: surroundings.now, wall: surroundings.wall)
+        log?.noteClocks(now: environment.now, wall: environment.wall)
         upkeep.othersUnflushed.store(replication.withLock { $0.longestUnflushed }, ordering: .relaxed)
     }
 
@@ -44,23 +44,23 @@ extension Node {
     /// The node is shutting down: it gives up its replicas where others have the shard. Wait while `isHandoverPending`,
     /// as long as that is worth it.
     package func beginDraining() {
-        info.condition.withLock { $0.isDraining = true }
+        info.statusInputs.withLock { $0.isDraining = true }
         step(.leave)
     }
 
     package var isHandoverPending: Bool { replication.withLock { $0.isHandoverPending } }
 
     /// Why the newest map was refused, for the status; empty = it is in force.
-    package func setMapError(_ message: String) { info.condition.withLock { $0.mapError = message } }
+    package func setMapError(_ message: String) { info.statusInputs.withLock { $0.mapError = message } }
 
     /// Why the registry can't be read, for the status; nil = it can.
     package func setRegistryFailure(_ message: String?) {
         let problem = message.map { "the registry fails, so no shard can change its nodes: \($0)" }
-        info.condition.withLock { $0.registryProblem = problem }
+        info.statusInputs.withLock { $0.registryProblem = problem }
     }
 
     /// S2, S7: takes on the views that a primary sends.
-    func take(views: [HeartbeatResponse.Entry]) {
+    func take(views: [HeartbeatResponse.ViewEntry]) {
         guard !views.isEmpty, replication.withLock({ $0.incarnation > 0 }) else { return }
         let shards = views.filter { $0.key.hasPrefix("shard/") }
         step(.registry(shards.map { RegistryEntry(key: $0.key, value: $0.value, revision: $0.revision) }))
@@ -70,7 +70,7 @@ extension Node {
 
     @discardableResult
     func step(_ input: ReplicationInput) -> Outcome {
-        let (now, wall) = (surroundings.now, surroundings.wall)
+        let (now, wall) = (environment.now, environment.wall)
         let (outcome, requests) = replication.withLock { coordinator in
             var outcome = Outcome()
             var requests: [ReplicationAction] = []
@@ -93,7 +93,7 @@ extension Node {
         case .lease(let shard, let until): table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed)
         case .answerHeartbeat(var response):
             response.hasRoom = hasRoom
-            response.unflushedMilliseconds = log?.unflushed(now: surroundings.now) ?? 0
+            response.unflushedMilliseconds = log?.unflushed(now: environment.now) ?? 0
             outcome.heartbeat = response
         case .answerRecover(let response): outcome.recovery = response
         case .report, .askForGrant, .replace, .readRegistry, .findEnded, .copy, .gather: return false
@@ -105,14 +105,14 @@ extension Node {
         switch action {
         case .report(let event): report(event)
         case .askForGrant(let name, let request):
-            let sentAt = surroundings.now
-            surroundings.send(request, to: name, timeoutMilliseconds: UInt32(times.silence)) { result in
+            let sentAt = environment.now
+            environment.send(request, to: name, timeoutMilliseconds: UInt32(times.silence)) { result in
                 self.step(.heartbeatEnded(node: name, sentAt: sentAt, result))
             }
-        case .replace(let changes): surroundings.replace(changes) { self.step(.replaced($0)) }
-        case .readRegistry: surroundings.readRegistry { self.step(.registry($0)) }
+        case .replace(let changes): environment.replace(changes) { self.step(.replaced($0)) }
+        case .readRegistry: environment.readRegistry { self.step(.registry($0)) }
         case .findEnded(let processes):
-            surroundings.findEnded(processes) { ended in
+            environment.findEnded(processes) { ended in
                 if !ended.isEmpty { self.step(.ended(ended)) }
             }
         case .copy(let shard, let joined, let source): copy(shard, joined: joined, from: source)

@@ -66,8 +66,8 @@ struct Replica: Sendable {
     init(shard: Int) { self.shard = shard }
 
     /// The view as the registry has it.
-    var viewEntry: HeartbeatResponse.Entry? {
-        view.map { HeartbeatResponse.Entry(key: "shard/\(shard)", value: $0.json, revision: revision) }
+    var viewEntry: HeartbeatResponse.ViewEntry? {
+        view.map { HeartbeatResponse.ViewEntry(key: "shard/\(shard)", value: $0.json, revision: revision) }
     }
 
     /// The other replicas.

@@ -70,7 +70,7 @@ struct Publication: Sendable, Hashable {
     /// The view's number; 0 = the node has no replica.
     var view: UInt64 = 0
     /// The view as the registry has it.
-    var viewEntry: HeartbeatResponse.Entry?
+    var viewEntry: HeartbeatResponse.ViewEntry?
     /// The number of the view in which this node's replica joined.
     var joined: UInt64 = 0
     /// The number of the view in which the shard's stream began. No replica has an older entry.

@@ -64,7 +64,7 @@ package final class NodeHandler: RequestHandler {
         (table, pool, limits, longestCall) = (node.table, node.pool, node.limits, node.times.longestCall)
         (index, inbox) = node.inboxes.add(answers)
         loopBit = LoopSignals.bit(ofLoop: index)
-        meter = node.info.makeMeter { [surroundings = node.surroundings] in surroundings.stopwatch }
+        meter = node.info.makeMeter { [environment = node.environment] in environment.stopwatch }
         isDurableByDefault = node.log?.isDurableByDefault ?? false
         // The log keeps its appenders.
         appender = node.log.map { .passUnretained($0.records.makeAppender()) }

@@ -89,7 +89,7 @@ enum Refusal {
     }
 
     private static func tooOld(floor: UInt64, _ node: Node) -> RPCError {
-        let time = node.surroundings.wall.milliseconds
+        let time = node.environment.wall.milliseconds
         var error = RPCError(
             .failedPrecondition,
             "the call is closed, or its began_ms is not above \(floor), or ahead of the server's clock, \(time): "

@@ -13,8 +13,8 @@ struct LoopSignals {
 
     static func bit(ofLoop index: Int) -> UInt64 { 1 << UInt64(index % 64) }
 
-    mutating func tellSender() { due |= Self.sender }
-    mutating func tellWaiting() { due |= exchange(&waiting, with: 0) }
+    mutating func notifySender() { due |= Self.sender }
+    mutating func notifyWaiting() { due |= exchange(&waiting, with: 0) }
     mutating func noteLook(by bit: UInt64) { told &= ~bit }
 
     /// The loops that the caller has to tell, after it has let the shard's lock go.

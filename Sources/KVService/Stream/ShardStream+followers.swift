@@ -57,14 +57,14 @@ extension ShardStream {
     /// There is a new entry.
     @inline(__always)
     mutating func replicate() {
-        if followers.isEmpty { raiseCommit(to: last) } else { loops.tellSender() }
+        if followers.isEmpty { raiseCommit(to: last) } else { loops.notifySender() }
     }
 
     /// An answer waits until all disks have this version.
     mutating func wantFlush(through version: Version) {
         flushWanted = max(flushWanted, version)
-        loops.tellSender()
-        loops.tellWaiting()
+        loops.notifySender()
+        loops.notifyWaiting()
     }
 
     /// Appends a run for a follower: the next entries that fit into `maxBytes`, and the commit.
@@ -104,11 +104,11 @@ extension ShardStream {
             {
                 followers[index].disk.flushed = max(followers[index].disk.flushed, position.disk.flushed)
                 followers[index].disk.lost = max(followers[index].disk.lost, position.disk.lost)
-                loops.tellWaiting()
+                loops.notifyWaiting()
             }
             var least = last
             for index in followers.indices where followers[index].counts { least = min(least, followers[index].last) }
-            if least > commit { loops.tellSender() }
+            if least > commit { loops.notifySender() }
             raiseCommit(to: least)
         }
         guard run.round == followers[index].round else { return true }
@@ -116,12 +116,12 @@ extension ShardStream {
             followers[index].state = .unknown
             followers[index].round += 1
             (followers[index].sent, followers[index].flushAsked) = (.none, .none)
-            loops.tellSender()
+            loops.notifySender()
         } else if followers[index].state == .asked {
             followers[index].state = .streaming
             followers[index].sent = followers[index].last
             followers[index].position = self.position(after: followers[index].last)
-            loops.tellSender()
+            loops.notifySender()
         }
         return true
     }

@@ -29,7 +29,7 @@ extension ShardStream {
     var needsNewView: Bool { role.isPrimary && last.view == view && last.count > .max / 2 }
 
     /// Called once a `Housekeeping.period`.
-    mutating func keepHouse(_ context: StreamContext) {
+    mutating func runHousekeeping(_ context: StreamContext) {
         housekeeping.commits = (commit, housekeeping.commits.newer)
         tail.trim()
         guard role.isPrimary else { return }

@@ -129,7 +129,7 @@ struct ShardStream: ~Copyable {
         if hasEnoughMembers { acknowledged = commit }
         if !role.isPrimary { followers = [] }
         if opensView { open(next, context) }
-        loops.tellWaiting()
+        loops.notifyWaiting()
     }
 
     /// The shard has no earlier stream, or has lost it: this member begins one.
@@ -221,7 +221,7 @@ struct ShardStream: ~Copyable {
         if hasEnoughMembers { acknowledged = version }
         gate.pointee.commit.store(version.rawValue, ordering: .releasing)
         if !tail.isEmpty { tail.removeFirst(version == last ? tail.count : position(after: version) - tail.start) }
-        loops.tellWaiting()
+        loops.notifyWaiting()
     }
 
     /// Where the tail's first entry above `version` begins.
@@ -267,7 +267,7 @@ struct ShardStream: ~Copyable {
         guard flush.generation == generation else { return }
         disk.flushed = max(disk.flushed, flush.last)
         if !isDurable { disk.lost = max(disk.lost, flush.last) }
-        loops.tellWaiting()
+        loops.notifyWaiting()
     }
 }
 

@@ -17,7 +17,7 @@ final class StreamSender: @unchecked Sendable {
         var entries = Channel()
         /// Their answers wait for a disk, so they must not hold up the entries.
         var flushes = Channel()
-        var views: [HeartbeatResponse.Entry] = []
+        var views: [HeartbeatResponse.ViewEntry] = []
         var viewBytes = 0
         var bytesInFlight = 0
         /// Shards that have more for this node than it can be sent now.
@@ -197,7 +197,7 @@ final class StreamSender: @unchecked Sendable {
         let timeout = links[link].bytesInFlight > Self.bulkBytes ? times.bulk : flushes ? times.flush : times.silence
         // The handler owns this sender, and has to live as long.
         nonisolated(unsafe) let handler = handler
-        node.surroundings.send(request, to: links[link].node, timeoutMilliseconds: UInt32(timeout)) {
+        node.environment.send(request, to: links[link].node, timeoutMilliseconds: UInt32(timeout)) {
             [runs = request.runs] result in
             withExtendedLifetime(handler) { self.end(runs, on: link, flushes: flushes, result) }
         }
@@ -229,7 +229,7 @@ final class StreamSender: @unchecked Sendable {
             if !links[link].blocked.isEmpty { unblock(link) }
             return
         }
-        let now = node.surroundings.now
+        let now = node.environment.now
         if now >= links[link].retryAt {
             if now > links[link].failedAt + node.times.lease { (links[link].pause, links[link].failureCount) = (0, 0) }
             links[link].failedAt = now

@@ -13,9 +13,9 @@ package struct GatherRequest: RequestMessage, ConvertedMessage, Hashable {
     /// The newest version that the sender has.
     package var after: Version
     /// The view, which the recipient may not know yet.
-    package var views: [HeartbeatResponse.Entry]
+    package var views: [HeartbeatResponse.ViewEntry]
 
-    package init(shard: Int, view: UInt64, after: Version = .none, views: [HeartbeatResponse.Entry] = []) {
+    package init(shard: Int, view: UInt64, after: Version = .none, views: [HeartbeatResponse.ViewEntry] = []) {
         self.shard = shard
         self.view = view
         self.after = after

@@ -57,7 +57,7 @@ package struct HeartbeatRequest: RequestMessage, ConvertedMessage, Hashable {
 
 package struct HeartbeatResponse: ConvertedMessage, Hashable {
     /// An entry of the registry, as the answering node knows it.
-    package struct Entry: Sendable, Hashable {
+    package struct ViewEntry: Sendable, Hashable {
         package var key: String
         package var value: [UInt8]
         package var revision: UInt64
@@ -73,7 +73,7 @@ package struct HeartbeatResponse: ConvertedMessage, Hashable {
     package var incarnation: UInt64
     package var isGranted: Bool
     /// What the sender of the request may lack.
-    package var views: [Entry]
+    package var views: [ViewEntry]
     /// The number of the last change among them.
     package var change: UInt64
     package var wallMilliseconds: UInt64
@@ -88,7 +88,7 @@ package struct HeartbeatResponse: ConvertedMessage, Hashable {
         process: UInt64,
         incarnation: UInt64,
         isGranted: Bool,
-        views: [Entry],
+        views: [ViewEntry],
         change: UInt64,
         wallMilliseconds: UInt64,
         hasRoom: Bool,
@@ -135,7 +135,7 @@ package struct HeartbeatResponse: ConvertedMessage, Hashable {
     }
 }
 
-extension HeartbeatResponse.Entry {
+extension HeartbeatResponse.ViewEntry {
     func message(in builder: MessageBuilder) -> UnsafeMutablePointer<Kv__RegistryEntry> {
         let message = builder.make(kv__registry_entry__init)
         message.pointee.key = builder.text(key)
@@ -145,7 +145,7 @@ extension HeartbeatResponse.Entry {
     }
 }
 
-extension [HeartbeatResponse.Entry] {
+extension [HeartbeatResponse.ViewEntry] {
     /// The entries of an unpacked repeated field.
     package init(_ messages: UnsafeMutablePointer<UnsafeMutablePointer<Kv__RegistryEntry>?>?, count: Int) {
         self = UnsafeBufferPointer(start: messages, count: count).map { message in

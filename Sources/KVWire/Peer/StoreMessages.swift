@@ -13,9 +13,9 @@ package struct StoreRequest: RequestMessage, UnpackedMessage, Hashable {
     /// The answer waits until all entries of these shards are on the disk.
     package var flushes: Bool
     /// The views that the recipient may not know yet.
-    package var views: [HeartbeatResponse.Entry]
+    package var views: [HeartbeatResponse.ViewEntry]
 
-    package init(runs: [UInt8], now: UInt64, flushes: Bool = false, views: [HeartbeatResponse.Entry] = []) {
+    package init(runs: [UInt8], now: UInt64, flushes: Bool = false, views: [HeartbeatResponse.ViewEntry] = []) {
         self.runs = runs
         self.now = now
         self.flushes = flushes

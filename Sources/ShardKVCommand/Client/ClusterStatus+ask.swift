@@ -26,7 +26,7 @@ extension ClusterStatus {
                             address: address,
                             answer: .failure(CommandFailure("\(error.code): \(message)")),
                             isRefusal: error.code == .unauthenticated || error.code == .permissionDenied
-                                || error.replicaFailures.first?.isStranger == true
+                                || error.replicaFailures.first?.isWrongPeer == true
                         )
                     }
                 }

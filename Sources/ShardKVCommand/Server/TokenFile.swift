@@ -28,7 +28,7 @@ struct TokenFile {
     /// - Parameter allow: nil = as the newest one.
     /// - Returns: whether it took that place.
     mutating func add(_ token: TokenDigest, for name: String, allow: Permissions?) throws(CommandFailure) -> Bool {
-        var known: [(line: Int, entry: AccessList.Entry)] = []
+        var known: [(line: Int, entry: AccessList.Credential)] = []
         do throws(AccessList.Fault) {
             for (index, line) in lines.enumerated() {
                 guard let entry = try AccessList.entry(line, number: index + 1), entry.name == name,
@@ -40,7 +40,7 @@ struct TokenFile {
         guard let permissions = allow ?? known.last?.entry.permissions else {
             throw CommandFailure("\(name) has no token yet: say what it may do, such as --allow read,write")
         }
-        lines.append(Substring(AccessList.Entry(name: name, permissions: permissions, proof: .token(token)).line))
+        lines.append(Substring(AccessList.Credential(name: name, permissions: permissions, proof: .token(token)).line))
         guard known.count >= AccessList.maxTokensPerName else { return false }
         lines.remove(at: known[0].line)
         return true

@@ -31,18 +31,18 @@ import Testing
 
         func connect() async throws { try await connections.connect(to: "n1", timeoutMilliseconds: 30_000) }
 
-        func attempt(patience: UInt32, timeout: UInt32 = 30_000) async throws -> Attempt<GetResponse> {
+        func attempt(lateAfter: UInt32, timeout: UInt32 = 30_000) async throws -> Attempt<GetResponse> {
             try await connections.attempt(
                 GetRequest(key: [1]),
                 to: "n1",
                 timeoutMilliseconds: timeout,
-                patienceMilliseconds: patience
+                lateAfterMilliseconds: lateAfter
             )
         }
 
         /// An attempt whose answer does not come before the patience is over.
         func left(timeout: UInt32 = 30_000) async throws -> Attempt<GetResponse>.Late {
-            let attempt = try await attempt(patience: 1, timeout: timeout)
+            let attempt = try await attempt(lateAfter: 1, timeout: timeout)
             guard case .late(let follow) = attempt else { throw RPCError(.internal, "answered: \(attempt)") }
             return follow
         }
@@ -54,13 +54,13 @@ import Testing
     }
 
     /// Longer than a test takes.
-    private let patience: UInt32 = 30_000
+    private let lateAfter: UInt32 = 30_000
     private let value = GetResponse(value: [7], wasFound: true)
 
     @Test func whatIsAnsweredInTimeIsNotLeft() async throws {
         let server = try await Server()
         try await server.connect()
-        let attempt = Task { try await server.attempt(patience: patience) }
+        let attempt = Task { try await server.attempt(lateAfter: lateAfter) }
         let (request, peer) = try #require(await server.requests.first { _ in true })
         peer.answer(request, value)
         guard case .answered(let response) = try await attempt.value else {
@@ -76,7 +76,7 @@ import Testing
     @Test func eachHasItsOwnPatience() async throws {
         let server = try await Server()
         try await server.connect()
-        let patient = Task { try await server.attempt(patience: patience) }
+        let patient = Task { try await server.attempt(lateAfter: lateAfter) }
         let (request, peer) = try #require(await server.requests.first { _ in true })
         for _ in 0..<3 { _ = try await server.left() }
         peer.answer(request, value)
@@ -112,7 +112,7 @@ import Testing
         peer.answer(request, value)
         peer.answer(request, value)
         // What comes on the same connection later is there later.
-        let next = Task { try await server.attempt(patience: patience) }
+        let next = Task { try await server.attempt(lateAfter: lateAfter) }
         let (second, _) = try #require(await server.requests.first { _ in true })
         peer.answer(second, value)
         _ = try await next.value
@@ -144,7 +144,7 @@ import Testing
 
     @Test func beforeHelloTheAnswerIsLateAtOnce() async throws {
         let server = try await Server()
-        guard case .late(let follow) = try await server.attempt(patience: patience) else {
+        guard case .late(let follow) = try await server.attempt(lateAfter: lateAfter) else {
             Issue.record("answered")
             return
         }

@@ -158,7 +158,7 @@ struct DialerTests {
         guard isSecure else { return }
         caller.dialer.update(["n2": Dialer.Address(host: target.address.host, port: Int(target.address.port))])
         #expect(caller.start(Self.delete, to: "n2").error?.reason == .stranger)
-        #expect(caller.dialer.strangers["n2"]?.hasSuffix("its certificate is not for n2") == true)
+        #expect(caller.dialer.wrongPeers["n2"]?.hasSuffix("its certificate is not for n2") == true)
     }
 
     @Test func noRequestGoesToANodeThatFailsItsProof() throws {
@@ -170,7 +170,7 @@ struct DialerTests {
             }
         }
         #expect(caller.get("secret").error == fault)
-        #expect(caller.dialer.strangers == ["n1": "wrong proof"])
+        #expect(caller.dialer.wrongPeers == ["n1": "wrong proof"])
         #expect(target.counters.requests.load(ordering: .relaxed) == 1)
     }
 

@@ -10,7 +10,7 @@ import NIOCore
 import Synchronization
 
 /// The real world of a node: connections to other servers, the registry, and this machine's clocks.
-final class ServerSurroundings: Surroundings {
+final class ServerEnvironment: NodeEnvironment {
     private let clock = SteadyClock()
     private let eventLoopGroup: any EventLoopGroup
     private let registry: any Registry
@@ -41,7 +41,7 @@ final class ServerSurroundings: Surroundings {
         dialer.update(addresses.mapValues { Dialer.Address(host: $0.host, port: $0.port) })
     }
 
-    // MARK: Surroundings
+    // MARK: NodeEnvironment
 
     var now: MonotonicTime { clock.now }
     var stopwatch: StopwatchTime { SteadyClock.stopwatch }

@@ -3,7 +3,7 @@ public import KVCore
 
 /// The fixed part of a record in memory. The key's bytes follow it, then the value's.
 @usableFromInline
-struct EntryHeader {
+struct StoredRecordHeader {
     @usableFromInline var version: Version
     /// Live records: the deadline, 0 = never. Tombstones: when this node stored it. Milliseconds.
     @usableFromInline var deadline: UInt64
@@ -34,19 +34,19 @@ struct EntryHeader {
 
 /// A record in memory: 24 bytes of header, the key, the value.
 @usableFromInline
-struct Entry {
-    @usableFromInline let header: UnsafeMutablePointer<EntryHeader>
+struct StoredRecord {
+    @usableFromInline let header: UnsafeMutablePointer<StoredRecordHeader>
 
     @inlinable
     init(_ address: UnsafeMutableRawPointer) {
-        header = address.assumingMemoryBound(to: EntryHeader.self)
+        header = address.assumingMemoryBound(to: StoredRecordHeader.self)
     }
 
     @inlinable
     var address: UnsafeMutableRawPointer { UnsafeMutableRawPointer(header) }
 
     @inlinable
-    var keyAddress: UnsafeMutableRawPointer { address + EntryHeader.bytes }
+    var keyAddress: UnsafeMutableRawPointer { address + StoredRecordHeader.bytes }
 
     @inlinable
     var key: UnsafeRawBufferPointer {
@@ -63,7 +63,7 @@ struct Entry {
 
     /// The bytes to allocate and to free for this entry.
     @inlinable
-    var bytes: Int { EntryHeader.bytes + header.pointee.keyCount + Int(header.pointee.valueCount) }
+    var bytes: Int { StoredRecordHeader.bytes + header.pointee.keyCount + Int(header.pointee.valueCount) }
 
     @inlinable @inline(__always)
     func hasKey(_ key: UnsafeRawBufferPointer) -> Bool {

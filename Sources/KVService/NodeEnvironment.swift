@@ -5,7 +5,7 @@ package import KVWire
 /// All that a node needs from outside: other nodes, the registry, and the time. Tests simulate it.
 ///
 /// Completions are called once, on any thread, perhaps before the call returns.
-package protocol Surroundings: Sendable {
+package protocol NodeEnvironment: Sendable {
     /// The monotonic clock.
     var now: MonotonicTime { get }
     /// A steady clock for how long things take.
@@ -36,7 +36,7 @@ package protocol Surroundings: Sendable {
     func findEnded(_ processes: [UInt64], _ completion: @escaping @Sendable (Set<UInt64>) -> Void)
 }
 
-extension Surroundings {
+extension NodeEnvironment {
     package var stopwatch: StopwatchTime { StopwatchTime(nanoseconds: now.milliseconds * 1_000_000) }
     package var workNanoseconds: UInt64 { now.milliseconds * 1_000_000 }
 }

@@ -5,7 +5,7 @@ internal import KVService
 internal import KVWire
 
 /// What one simulated process sees of the world; nothing once it has ended.
-final class SimulatedSurroundings: Surroundings, @unchecked Sendable {
+final class SimulatedEnvironment: NodeEnvironment, @unchecked Sendable {
     private unowned let cluster: SimulatedCluster
     private let name: String
     private let process: UInt64
