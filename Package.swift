@@ -150,6 +150,7 @@ let package = Package(
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
             ],
+            path: "Tools/FakeCluster",
             swiftSettings: settings
         ),
         // The Swift client as a user's program calls it, for Benchmarks/measure.
@@ -184,7 +185,7 @@ let package = Package(
                 "TestCertificates",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
-            path: "Tests/Fuzz",
+            path: "Tools/Fuzz",
             swiftSettings: settings
         ),
         // What the repository says, not what it does.
@@ -279,7 +280,7 @@ let package = Package(
                 "KVHistory", "KVService", "Simulation",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
-            path: "Tests/Simulate",
+            path: "Tools/Simulate",
             swiftSettings: settings
         ),
         // Real processes under faults: scripts/chaos.sh.
@@ -291,7 +292,7 @@ let package = Package(
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
             ],
-            path: "Tests/Chaos",
+            path: "Tools/Chaos",
             swiftSettings: settings
         ),
         .testTarget(

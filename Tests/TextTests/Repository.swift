@@ -6,7 +6,7 @@ enum Repository {
         .deletingLastPathComponent()
 
     private static let folders = [
-        "Benchmarks", "Sources", "Tests", "clients", "docs", "examples", "packaging", "proto", "scripts",
+        "Benchmarks", "Sources", "Tests", "Tools", "clients", "docs", "examples", "packaging", "proto", "scripts",
     ]
     private static let kinds: Set<String> = ["c", "h", "md", "proto", "py", "sh", "swift"]
 

@@ -1,4 +1,4 @@
-// The wall clock and the disk of a server under chaos. LD_PRELOAD loads it; Tests/Chaos/Machine.swift controls it.
+// The wall clock and the disk of a server under chaos. LD_PRELOAD loads it; Tools/Chaos/Machine.swift controls it.
 //
 // CHAOS_MACHINE names a directory with:
 //   settings            struct settings, which the runner changes while the server runs

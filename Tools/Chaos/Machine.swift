@@ -3,7 +3,7 @@ internal import Foundation
 internal import KVHistory
 internal import KVSharding
 
-/// The wall clock and the disk of a node. Tests/ChaosPreload/machine.c is the part in the server, and explains the
+/// The wall clock and the disk of a node. Tools/ChaosPreload/machine.c is the part in the server, and explains the
 /// files.
 struct Machine {
     /// By its position in `struct settings`.
@@ -23,7 +23,7 @@ struct Machine {
 
     static func buildLibrary(in directory: URL) async throws -> URL {
         let library = directory.appending(path: "machine.so")
-        let source = Setup.repository.appending(path: "Tests/ChaosPreload/machine.c")
+        let source = Setup.repository.appending(path: "Tools/ChaosPreload/machine.c")
         let compiler = try Child(
             ["cc", "-shared", "-fPIC", "-O1", "-Wall", "-Wextra", "-Werror", "-o", library.path, source.path],
             log: directory.appending(path: "cc.log")
