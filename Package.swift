@@ -48,7 +48,7 @@ let package = Package(
         .target(name: "KVWire", dependencies: ["KVCore", "CKeyValueProto"], swiftSettings: settings),
         .target(name: "KVSharding", dependencies: ["KVCore"], swiftSettings: settings),
         .target(name: "KVSecurity", dependencies: ["KVCore", "COpenSSL"], swiftSettings: settings),
-        .target(name: "KVLog", dependencies: ["KVCore", "CLinux"], swiftSettings: settings),
+        .target(name: "KVDiskLog", dependencies: ["KVCore", "CLinux"], swiftSettings: settings),
         .target(name: "KVStorage", dependencies: ["KVCore", "CLinux"], swiftSettings: settings),
         .target(
             name: "KVRegistry",
@@ -63,23 +63,24 @@ let package = Package(
 
         // Layer 3
         .target(
-            name: "KVService",
+            name: "KVNode",
             dependencies: [
-                "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVLog", "CKeyValueProto",
+                "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
+                "CKeyValueProto",
                 "CProtobufC",
             ],
             swiftSettings: settings
         ),
         .target(name: "KVClient", dependencies: ["KVCore", "KVWire", "KVSharding"], swiftSettings: settings),
         .target(
-            name: "KVServer",
+            name: "KVEventLoop",
             dependencies: [
                 "KVCore", "KVWire", "KVSecurity", "CLinux", .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: settings
         ),
         .target(
-            name: "KVTransport",
+            name: "KVConnections",
             dependencies: [
                 "KVCore", "KVWire", "KVSecurity",
                 .product(name: "NIOCore", package: "swift-nio"),
@@ -93,7 +94,7 @@ let package = Package(
         .target(
             name: "ShardKV",
             dependencies: [
-                "KVCore", "KVWire", "KVSecurity", "KVSharding", "KVClient", "KVTransport",
+                "KVCore", "KVWire", "KVSecurity", "KVSharding", "KVClient", "KVConnections",
                 .product(name: "CoreMetrics", package: "swift-metrics"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
@@ -106,7 +107,7 @@ let package = Package(
         .target(
             name: "KVGRPC",
             dependencies: [
-                "CGRPCProto", "CNghttp2", "CProtobufC", "KVCore", "KVWire", "KVServer",
+                "CGRPCProto", "CNghttp2", "CProtobufC", "KVCore", "KVWire", "KVEventLoop",
             ],
             resources: [.embedInCode("Resources/services.protoset")],
             swiftSettings: settings
@@ -116,8 +117,8 @@ let package = Package(
         .target(
             name: "ShardKVServer",
             dependencies: [
-                "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVLog",
-                "KVService", "KVServer", "KVTransport", "KVGRPC",
+                "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
+                "KVNode", "KVEventLoop", "KVConnections", "KVGRPC",
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
@@ -129,8 +130,9 @@ let package = Package(
         .executableTarget(
             name: "ShardKVCommand",
             dependencies: [
-                "CEdit", "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVLog",
-                "KVService", "KVServer", "KVClient", "KVTransport", "ShardKV", "ShardKVServer",
+                "CEdit", "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry",
+                "KVDiskLog",
+                "KVNode", "KVEventLoop", "KVClient", "KVConnections", "ShardKV", "ShardKVServer",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
                 .product(name: "Logging", package: "swift-log"),
@@ -243,23 +245,23 @@ let package = Package(
         // A disk in memory that loses, tears and refuses writes.
         .target(
             name: "SimulatedDisk",
-            dependencies: ["KVLog", "KVSharding"],
+            dependencies: ["KVDiskLog", "KVSharding"],
             path: "Tests/SimulatedDisk",
             swiftSettings: settings
         ),
         .testTarget(
-            name: "KVLogTests",
+            name: "KVDiskLogTests",
             dependencies: [
-                "CLinux", "KVCore", "KVHistory", "KVLog", "KVSharding", "SimulatedDisk",
+                "CLinux", "KVCore", "KVHistory", "KVDiskLog", "KVSharding", "SimulatedDisk",
             ],
             swiftSettings: settings
         ),
         .testTarget(
-            name: "KVServiceTests",
+            name: "KVNodeTests",
             dependencies: [
                 "Fuzzing", "KVCore", "KVHistory", "KVWire", "KVSecurity", "KVSharding", "KVStorage", "KVRegistry",
-                "KVService",
-                "KVLog", "SimulatedDisk",
+                "KVNode",
+                "KVDiskLog", "SimulatedDisk",
             ],
             swiftSettings: settings
         ),
@@ -267,8 +269,8 @@ let package = Package(
         .target(
             name: "Simulation",
             dependencies: [
-                "KVCore", "KVHistory", "KVRegistry", "KVSecurity", "KVWire", "KVSharding", "KVStorage", "KVLog",
-                "KVService", "KVClient", "SimulatedDisk",
+                "KVCore", "KVHistory", "KVRegistry", "KVSecurity", "KVWire", "KVSharding", "KVStorage", "KVDiskLog",
+                "KVNode", "KVClient", "SimulatedDisk",
             ],
             path: "Tests/Simulation",
             swiftSettings: settings
@@ -277,7 +279,7 @@ let package = Package(
         .executableTarget(
             name: "Simulate",
             dependencies: [
-                "KVHistory", "KVService", "Simulation",
+                "KVHistory", "KVNode", "Simulation",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             path: "Tools/Simulate",
@@ -298,7 +300,7 @@ let package = Package(
         .testTarget(
             name: "SimulationTests",
             dependencies: [
-                "KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVService", "Simulation",
+                "KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVNode", "Simulation",
             ],
             swiftSettings: settings
         ),
@@ -310,9 +312,9 @@ let package = Package(
             swiftSettings: settings
         ),
         .testTarget(
-            name: "KVTransportTests",
+            name: "NetworkTests",
             dependencies: [
-                "KVCore", "KVWire", "KVSecurity", "KVServer", "KVTransport", "TestCertificates",
+                "KVCore", "KVWire", "KVSecurity", "KVEventLoop", "KVConnections", "TestCertificates",
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "Logging", package: "swift-log"),
@@ -322,7 +324,7 @@ let package = Package(
         .testTarget(
             name: "KVGRPCTests",
             dependencies: [
-                "CNghttp2", "KVCore", "KVGRPC", "KVSecurity", "KVSharding", "KVServer", "KVWire", "TestCertificates",
+                "CNghttp2", "KVCore", "KVGRPC", "KVSecurity", "KVSharding", "KVEventLoop", "KVWire", "TestCertificates",
                 .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: settings
@@ -330,7 +332,7 @@ let package = Package(
         .testTarget(
             name: "ShardKVCommandTests",
             dependencies: [
-                "KVCore", "KVLog", "KVService", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVServer",
+                "KVCore", "KVDiskLog", "KVNode", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVServer",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             swiftSettings: settings
@@ -371,7 +373,7 @@ let package = Package(
 
 // A release build has the switches only on request. Few targets ask for them, so few are built again.
 if Context.environment["SHARDKV_ABLATIONS"] == "1" {
-    let names = ["KVLog", "KVService", "ShardKVServer", "ShardKVCommand", "Simulation", "Simulate", "Chaos"]
+    let names = ["KVDiskLog", "KVNode", "ShardKVServer", "ShardKVCommand", "Simulation", "Simulate", "Chaos"]
     for target in package.targets where names.contains(target.name) || target.isTest {
         target.swiftSettings = settings + [.define("ABLATIONS", .when(configuration: .release))]
     }

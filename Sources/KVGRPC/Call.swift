@@ -1,5 +1,5 @@
 internal import KVCore
-internal import KVServer
+internal import KVEventLoop
 internal import KVWire
 
 /// One call, which is one HTTP/2 stream: from its headers to its trailers. Owned by its connection.

@@ -1,4 +1,4 @@
-package import KVServer
+package import KVEventLoop
 package import KVWire
 
 /// Standard gRPC over HTTP/2. Its requests are routed: any node answers them for the whole cluster.

@@ -1,5 +1,5 @@
 internal import KVCore
-internal import KVServer
+internal import KVEventLoop
 internal import KVWire
 
 /// Calls become requests for the handler, and its RESPONSE frames end them.

@@ -1,7 +1,7 @@
 internal import CNghttp2
 internal import Glibc
 internal import KVCore
-internal import KVServer
+internal import KVEventLoop
 internal import KVWire
 
 /// What the session finds in the bytes that arrive.

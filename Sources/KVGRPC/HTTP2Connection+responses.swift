@@ -1,5 +1,5 @@
 internal import CNghttp2
-internal import KVServer
+internal import KVEventLoop
 internal import KVWire
 
 /// What the session sends for calls.

@@ -1,6 +1,6 @@
 internal import CNghttp2
 internal import KVCore
-internal import KVServer
+internal import KVEventLoop
 internal import KVWire
 
 /// The server's side of one HTTP/2 connection without I/O: bytes in → calls → bytes out. Owned by one thread.

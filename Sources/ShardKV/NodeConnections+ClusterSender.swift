@@ -1,6 +1,6 @@
 internal import KVClient
 package import KVSharding
-package import KVTransport
+package import KVConnections
 package import KVWire
 
 extension NodeConnections: ClusterSender {

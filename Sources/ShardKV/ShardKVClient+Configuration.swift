@@ -1,5 +1,5 @@
 public import CoreMetrics
-package import KVTransport
+package import KVConnections
 
 /// Where a client finds the shard map.
 public enum ShardMapSource: Sendable {

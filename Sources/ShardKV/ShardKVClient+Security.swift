@@ -1,5 +1,5 @@
 package import KVSecurity
-package import KVTransport
+package import KVConnections
 internal import Logging
 
 extension ShardKVClient {

@@ -1,7 +1,7 @@
 package import KVClient
 internal import KVSecurity
 package import KVSharding
-package import KVTransport
+package import KVConnections
 internal import KVWire
 public import Logging
 public import NIOCore

@@ -1,5 +1,5 @@
 internal import KVClient
-internal import KVTransport
+internal import KVConnections
 internal import KVWire
 internal import Synchronization
 

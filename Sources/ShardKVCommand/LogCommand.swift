@@ -1,5 +1,5 @@
 import ArgumentParser
-import KVLog
+import KVDiskLog
 
 /// `shardkv log`: what can be done to a node's data directory without the node.
 struct LogCommand: ParsableCommand {

@@ -1,7 +1,7 @@
 import KVSecurity
-import KVService
+import KVNode
 package import KVSharding
-package import KVTransport
+package import KVConnections
 import KVWire
 
 /// Connections on which both sides prove that they know the cluster's secret.

@@ -2,10 +2,10 @@ import CLinux
 import Dispatch
 import Glibc
 import KVCore
-import KVLog
-import KVService
+import KVDiskLog
+import KVNode
 import KVStorage
-import KVServer
+import KVEventLoop
 import Logging
 import NIOPosix
 import Synchronization

@@ -1,4 +1,4 @@
-import KVService
+import KVNode
 import KVSharding
 import KVWire
 import Logging

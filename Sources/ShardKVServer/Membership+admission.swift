@@ -1,7 +1,7 @@
 import KVRegistry
-import KVService
+import KVNode
 import KVSharding
-import KVTransport
+import KVConnections
 import KVWire
 import NIOPosix
 import Synchronization

@@ -1,12 +1,12 @@
 import KVCore
 import KVGRPC
-import KVLog
+import KVDiskLog
 package import KVRegistry
-package import KVService
+package import KVNode
 import KVSharding
 import KVStorage
-package import KVServer
-import KVTransport
+package import KVEventLoop
+import KVConnections
 import KVWire
 package import Logging
 import NIOCore

@@ -1,6 +1,6 @@
 import KVCore
 import KVSecurity
-import KVServer
+import KVEventLoop
 import Logging
 import Synchronization
 

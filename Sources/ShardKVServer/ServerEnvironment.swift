@@ -1,10 +1,10 @@
 import KVCore
 import KVRegistry
 import KVSecurity
-import KVService
+import KVNode
 import KVSharding
-import KVServer
-import KVTransport
+import KVEventLoop
+import KVConnections
 import KVWire
 import NIOCore
 import Synchronization

@@ -1,5 +1,5 @@
 package import KVSecurity
-import KVServer
+import KVEventLoop
 
 /// What a server does about security, once its files are read.
 package struct ServerSecurity: Sendable {

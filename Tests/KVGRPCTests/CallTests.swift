@@ -1,4 +1,4 @@
-import KVServer
+import KVEventLoop
 import KVWire
 import Synchronization
 import Testing

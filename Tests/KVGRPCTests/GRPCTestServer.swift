@@ -5,7 +5,7 @@ import Logging
 import Synchronization
 
 @testable import KVGRPC
-@testable import KVServer
+@testable import KVEventLoop
 
 /// Answers a Get with its key as the value. The key `big` and a number has so many bytes; `late` is answered when the
 /// test says so; `elsewhere` is not hosted here. Fails Sets as overloaded, answers Deletes with their timeout, and

@@ -1,6 +1,6 @@
 import CNghttp2
 import Glibc
-import KVServer
+import KVEventLoop
 import KVWire
 
 /// A blocking HTTP/2 client that sends any frames, right or wrong.

@@ -1,5 +1,5 @@
 import Glibc
-import KVServer
+import KVEventLoop
 import KVSharding
 import KVWire
 import Testing

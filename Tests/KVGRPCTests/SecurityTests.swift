@@ -6,7 +6,7 @@ import TestCertificates
 import Testing
 
 @testable import KVGRPC
-@testable import KVServer
+@testable import KVEventLoop
 
 struct SecurityTests {
     private static let certificates = Result { try TestCertificates(["n1@127.0.0.1"]) }

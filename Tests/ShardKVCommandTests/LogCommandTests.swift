@@ -1,6 +1,6 @@
 import Foundation
 import KVCore
-import KVLog
+import KVDiskLog
 import Testing
 
 @testable import ShardKVCommand

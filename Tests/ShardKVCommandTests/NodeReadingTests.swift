@@ -1,5 +1,5 @@
 import Dispatch
-import KVService
+import KVNode
 import KVWire
 import Synchronization
 import Testing

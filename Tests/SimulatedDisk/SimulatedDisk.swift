@@ -1,4 +1,4 @@
-package import KVLog
+package import KVDiskLog
 import KVSharding
 import Synchronization
 

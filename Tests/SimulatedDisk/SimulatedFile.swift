@@ -1,4 +1,4 @@
-import KVLog
+import KVDiskLog
 
 final class SimulatedFile: DiskFile {
     private let disk: SimulatedDisk

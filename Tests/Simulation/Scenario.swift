@@ -1,5 +1,5 @@
 package import KVHistory
-package import KVService
+package import KVNode
 package import KVSharding
 
 /// What a history is about: all of it follows from the seed. Each history draws rates of its own, many of them zero, so

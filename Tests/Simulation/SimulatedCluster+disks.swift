@@ -1,6 +1,6 @@
 internal import KVHistory
-internal import KVLog
-internal import KVService
+internal import KVDiskLog
+internal import KVNode
 internal import SimulatedDisk
 
 /// Machines with disks: processes that read theirs, and power cuts.

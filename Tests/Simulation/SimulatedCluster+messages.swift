@@ -1,7 +1,7 @@
 internal import KVClient
 internal import KVCore
 internal import KVHistory
-internal import KVService
+internal import KVNode
 internal import KVSharding
 package import KVWire
 

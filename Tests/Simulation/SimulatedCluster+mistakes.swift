@@ -1,5 +1,5 @@
 package import KVRegistry
-internal import KVService
+internal import KVNode
 internal import KVSharding
 internal import KVWire
 

@@ -1,7 +1,7 @@
 package import KVCore
 package import KVHistory
 internal import KVRegistry
-package import KVService
+package import KVNode
 package import KVSharding
 internal import KVStorage
 internal import KVWire

@@ -1,7 +1,7 @@
 internal import KVCore
 internal import KVHistory
 internal import KVRegistry
-internal import KVService
+internal import KVNode
 internal import KVWire
 
 /// What one simulated process sees of the world; nothing once it has ended.

@@ -1,7 +1,7 @@
 internal import KVCore
 package import KVHistory
-internal import KVService
-internal import KVLog
+internal import KVNode
+internal import KVDiskLog
 internal import KVSharding
 internal import KVWire
 

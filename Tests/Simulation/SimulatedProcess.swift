@@ -1,8 +1,8 @@
 internal import KVCore
-internal import KVLog
+internal import KVDiskLog
 internal import KVRegistry
 internal import KVSecurity
-package import KVService
+package import KVNode
 package import KVSharding
 internal import KVStorage
 package import KVWire

@@ -1,6 +1,6 @@
 internal import KVCore
-internal import KVLog
-internal import KVService
+internal import KVDiskLog
+internal import KVNode
 internal import KVSharding
 internal import KVStorage
 internal import SimulatedDisk

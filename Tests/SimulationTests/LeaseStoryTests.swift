@@ -1,4 +1,4 @@
-import KVService
+import KVNode
 import KVSharding
 import Simulation
 import Testing

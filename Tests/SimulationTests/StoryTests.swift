@@ -1,5 +1,5 @@
 import KVCore
-import KVService
+import KVNode
 import KVWire
 import Simulation
 import Testing

@@ -1,5 +1,5 @@
 import KVCore
-import KVService
+import KVNode
 import KVSharding
 import KVWire
 import Simulation

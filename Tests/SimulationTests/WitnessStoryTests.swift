@@ -1,6 +1,6 @@
 import KVClient
 import KVCore
-import KVService
+import KVNode
 import KVWire
 import Simulation
 import Testing

@@ -8,7 +8,7 @@
 //   journal/names       lines "INODE NAME": data/ at its last flush
 //
 // The journal outlives the process, so a kill loses nothing. For a power cut the runner applies it. The library
-// replaces the calls that Sources/KVLog/FileDisk.swift makes; a new call there needs a replacement here.
+// replaces the calls that Sources/KVDiskLog/FileDisk.swift makes; a new call there needs a replacement here.
 #define _GNU_SOURCE
 #include <dirent.h>
 #include <dlfcn.h>

@@ -1,6 +1,6 @@
 internal import ArgumentParser
 internal import KVHistory
-internal import KVService
+internal import KVNode
 internal import Simulation
 
 @main

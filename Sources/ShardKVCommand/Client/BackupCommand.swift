@@ -1,8 +1,8 @@
 import ArgumentParser
 import KVCore
-import KVLog
+import KVDiskLog
 import KVSharding
-import KVServer
+import KVEventLoop
 import KVWire
 import ShardKV
 

@@ -1,7 +1,7 @@
 import KVCore
-import KVLog
+import KVDiskLog
 import KVStorage
-import KVServer
+import KVEventLoop
 
 /// The values of some data directories and backups, the newest of each key, also those past their deadline.
 struct RecordArchive {

@@ -2,7 +2,7 @@ import ArgumentParser
 import Glibc
 import KVRegistry
 import KVSharding
-import KVTransport
+import KVConnections
 import KVWire
 import NIOPosix
 import ShardKV

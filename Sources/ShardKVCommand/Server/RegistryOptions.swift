@@ -1,7 +1,7 @@
 import ArgumentParser
 import KVRegistry
 import KVSecurity
-import KVTransport
+import KVConnections
 import NIOCore
 
 /// Where the registry is, and how to reach it safely.

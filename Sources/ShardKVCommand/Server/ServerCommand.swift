@@ -2,8 +2,8 @@ public import ArgumentParser
 import Glibc
 import KVCore
 import KVRegistry
-public import KVService
-import KVServer
+public import KVNode
+import KVEventLoop
 public import Logging
 import ServiceLifecycle
 import ShardKV

@@ -1,5 +1,5 @@
-import KVLog
-import KVService
+import KVDiskLog
+import KVNode
 import KVWire
 
 extension NodeReading {

@@ -1,4 +1,4 @@
-import KVService
+import KVNode
 import KVWire
 
 extension NodeReading {

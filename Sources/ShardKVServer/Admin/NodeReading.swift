@@ -1,5 +1,5 @@
-import KVLog
-import KVService
+import KVDiskLog
+import KVNode
 import KVWire
 
 /// Everything that a node counts, read at one time.

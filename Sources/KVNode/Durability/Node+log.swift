@@ -1,0 +1,92 @@
+import KVCore
+import KVDiskLog
+import KVWire
+import Synchronization
+
+/// What the server's process does for a node that keeps its records on a disk.
+extension Node {
+    /// - Parameter wakeUp: called when something waits for the disk.
+    package func onWaitingForDisk(_ wakeUp: (@Sendable () -> Void)?) { log?.onWaiting(wakeUp) }
+
+    /// One write and one flush for all that is new; the calling thread waits for the disk.
+    /// - Returns: whether the disk has everything that was in the log before.
+    @discardableResult
+    package func flushLog() -> Bool {
+        guard let log else { return false }
+        log.flush(now: environment.now)
+        let reason = log.records.state.reason
+        if log.isReported.exchange(reason != nil, ordering: .relaxed) != (reason != nil) {
+            report(reason.map { .diskFails($0) } ?? .diskWell)
+        }
+        return reason == nil
+    }
+
+    /// Flushes the entries of some replicas, notes that in their streams, and then calls back.
+    func flush(_ flushes: [ShardFlush], _ completion: @escaping @Sendable () -> Void) {
+        @Sendable func end(isDurable: Bool) {
+            for flush in flushes { withStream(flush.shard) { $0.end(flush, isDurable: isDurable) } }
+            completion()
+        }
+        guard let log else { return end(isDurable: false) }
+        log.whenFlushed(lossCount: flushes.compactMap(\.lossCount).min() ?? diskLosses, end)
+    }
+
+    /// How often this node's disk has dropped records.
+    var diskLosses: Int { log?.records.lossCount ?? 0 }
+
+    /// R14: calls back when this node's disk would bring back what its memory has of a shard, and nothing else. While
+    /// the disk fails or is full, that waits.
+    /// - Parameters:
+    ///   - losses: `diskLosses` before the first record that matters.
+    ///   - completion: false = the disk works, but has dropped records: they have to come again.
+    func whenKept(_ shard: Int, since losses: Int, _ completion: @escaping @Sendable (_ isKept: Bool) -> Void) {
+        guard let log, !ablations.contains(.kept) else { return completion(true) }
+        log.whenFlushed(shard, lossCount: losses) { [self] isKept in
+            if isKept || log.records.state.takesLiveRecords { return completion(isKept) }
+            environment.after(milliseconds: times.heartbeat) { self.whenKept(shard, since: losses, completion) }
+        }
+    }
+
+    /// How far a disk may be behind before tombstones wait for it.
+    private static let maxDiskLag: UInt64 = 10_000
+
+    /// How long tombstones stay at least: until they are on the disks of all replicas, and no checkpoint needs them.
+    func tombstoneRetention(now: MonotonicTime) -> UInt64 {
+        let retention = Sweeper.tombstoneRetentionMilliseconds
+        if ablations.contains(.tombstones) { return retention }
+        let behind = max(log?.unflushed(now: now) ?? 0, upkeep.othersUnflushed.load(ordering: .relaxed))
+        let checkpoint = log.map { now.milliseconds(since: $0.checkpointStart) } ?? 0
+        return max(retention + checkpoint, behind + Self.maxDiskLag)
+    }
+
+    /// What is wrong with the disk, in words; nil = nothing.
+    var diskProblem: String? {
+        guard let log else { return nil }
+        let shortage = log.shortage.withLock { $0 }.map {
+            "the disk of \(name) has no room for a checkpoint of \($0.bytes >> 20 + 1) MiB: make room, but remove none of its files"
+        }
+        switch log.records.state {
+        case .healthy: return isDiskStalled(log) ? "the disk of \(name) is \(diskDelay(log) / 1000) s behind" : shortage
+        case .incomplete(let reason):
+            return shortage ?? "the disk of \(name) lacks records (\(reason)); the next checkpoint repairs that"
+        case .full: return "the disk of \(name) is full: durable writes are refused; make room"
+        case .failed(let reason): return "the disk of \(name) fails, and durable writes are refused: \(reason)"
+        }
+    }
+
+    /// It has flushed nothing for longer than a durable write waits.
+    func isDiskStalled(_ log: NodeLog) -> Bool { diskDelay(log) > 5000 }
+
+    private func diskDelay(_ log: NodeLog) -> UInt64 {
+        log.records.backlog(now: environment.now.milliseconds).milliseconds
+    }
+}
+
+extension RPCError {
+    /// A durable write is in the memories of all replicas, but not on all disks.
+    static let notDurable = RPCError(
+        .unknown,
+        "the write is done, but may not outlive a power cut: a disk fails (shardkv status)",
+        reason: .indeterminate
+    )
+}

@@ -1,0 +1,246 @@
+import KVCore
+import KVDiskLog
+import KVStorage
+import KVWire
+import Synchronization
+
+/// Fills one replica from another node, page by page, with GetShardContents. A later replica of the shard gets nothing
+/// of it.
+struct ShardCopier: Sendable {
+    typealias Completion = @Sendable (Result<Void, RPCError>) -> Void
+
+    let node: Node
+    let shard: Int
+    let generation: UInt64
+    let source: String
+    /// The source must know this view.
+    let view: UInt64
+
+    /// The work of one slice over local records, in nanoseconds by estimate.
+    static let sliceBudget = 300_000
+
+    init(_ node: Node, shard: Int, from source: String, view: UInt64) {
+        self.node = node
+        self.shard = shard
+        self.source = source
+        self.view = view
+        generation = node.generation(of: shard)
+    }
+
+    /// Asks for all pages of a part, and merges them.
+    /// - Parameter visit: sees each page after it is merged.
+    func copy(
+        _ part: ShardCopy,
+        from token: [UInt8] = [],
+        visit: @escaping @Sendable (GetShardContentsResponse) -> Void = { _ in },
+        _ completion: @escaping Completion
+    ) {
+        let request = GetShardContentsRequest(
+            shard: shard,
+            pageToken: token,
+            maxPageBytes: node.copies.pageBytes,
+            copy: part
+        )
+        node.environment.send(request, to: source, timeoutMilliseconds: UInt32(node.times.bulk)) { result in
+            do throws(RPCError) {
+                let page = try result.get()
+                try take(page)
+                visit(page)
+                let bytes = page.values.reduce(0) { $0 + $1.key.count + $1.value.count }
+                node.copies.count(keys: page.values.count, bytes: bytes, of: shard)
+                @Sendable func next() {
+                    guard !page.nextPageToken.isEmpty else { return completion(.success(())) }
+                    copy(part, from: page.nextPageToken, visit: visit, completion)
+                }
+                let pause = part.part == .disk ? 0 : node.copies.pause(after: bytes, now: node.environment.now)
+                if pause == 0 { next() } else { node.environment.after(milliseconds: pause, next) }
+            } catch { completion(.failure(error)) }
+        }
+    }
+
+    /// Merges a page: the greater version of a key wins.
+    func take(_ page: GetShardContentsResponse) throws(RPCError) {
+        if !page.calls.isEmpty {
+            let isMerged = node.withStream(shard) { stream in
+                guard stream.generation == generation else { return false }
+                defer { stream.releaseWitnessed() }
+                return page.calls.withUnsafeBytes { stream.calls.merge($0) }
+            }
+            guard isMerged else { throw .replicaEnded }
+        }
+        let (context, pool) = (node.context, node.pool)
+        let isStored = withStore { store in
+            store.raiseHorizon(to: page.horizon)
+            return page.values.allSatisfy { value in
+                // R13: the replicas of a full shard may hold a little more than the limit, and so may this one.
+                let hasRoom = pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
+                return put(value, in: store, ignoresLimit: hasRoom, context)
+            }
+        }
+        guard let isStored else { throw .replicaEnded }
+        if isStored { return }
+        let message = "the memory limit of \(pool.limitBytes) bytes is reached: raise --max-memory"
+        throw RPCError(.resourceExhausted, message, reason: .memoryFull)
+    }
+
+    /// False = there is no memory for it.
+    func put(_ value: ShardValue, in store: ShardStore, ignoresLimit: Bool, _ context: StreamContext) -> Bool {
+        let deadline = TimeToLive.deadline(
+            ttlMilliseconds: max(0, value.ttlMillisecondsRemaining),
+            now: context.now.milliseconds
+        )
+        return value.key.withUnsafeBytes { key in
+            value.value.withUnsafeBytes { bytes in
+                var record = StreamEntry.Record(key: key)
+                if value.kind == .live {
+                    record = .init(key: key, value: bytes, deadline: min(deadline, TimeToLive.latest), kind: .live)
+                }
+                return node.table.settings.put(record, value.version, in: store, ignoresLimit: ignoresLimit, context)
+            }
+        }
+    }
+
+    /// Nil = the replica has ended.
+    func withStore<Result>(_ body: (ShardStore) -> Result) -> Result? {
+        node.withStores { node.withStream(shard) { $0.generation == generation ? $0.store : nil }.map(body) }
+    }
+
+    /// Goes on as soon as the stream has come so far. Fails if that takes long: the coordinator tries again.
+    func wait(
+        until isReached: @escaping @Sendable (borrowing ShardStream) -> Bool,
+        since start: MonotonicTime? = nil,
+        _ completion: @escaping Completion
+    ) {
+        let now = node.environment.now
+        let start = start ?? now
+        switch node.withStream(shard, { $0.generation == generation ? isReached($0) : nil }) {
+        case nil: completion(.failure(.replicaEnded))
+        case true?: completion(.success(()))
+        case false? where now > start + node.times.silence:
+            completion(.failure(RPCError(.unavailable, "the primary's stream does not arrive", reason: .notReady)))
+        case false?:
+            node.environment.after(milliseconds: 2 + now.milliseconds(since: start) / 2) {
+                wait(until: isReached, since: start, completion)
+            }
+        }
+    }
+
+    /// Runs steps one after the other, until one fails.
+    static func run(_ steps: ArraySlice<@Sendable (@escaping Completion) -> Void>, _ completion: @escaping Completion) {
+        guard let step = steps.first else { return completion(.success(())) }
+        step { result in
+            if case .success = result { run(steps.dropFirst(), completion) } else { completion(result) }
+        }
+    }
+}
+
+extension RPCError {
+    static let replicaEnded = RPCError(.cancelled, "the replica has ended")
+}
+
+extension Node {
+    /// S8, S9: a joining replica copies the records and the calls, and then catches up with the stream. The source
+    /// knows its view, so the source has every entry that can still be committed without the joining replica.
+    func copy(_ shard: Int, joined: UInt64, from source: String) {
+        let copier = ShardCopier(self, shard: shard, from: source, view: joined)
+        let losses = diskLosses
+        copies.begin(shard, from: source, now: environment.now)
+        let pages: [@Sendable (@escaping ShardCopier.Completion) -> Void] = [
+            { [self] next in
+                guard let log, let found = log.found(shard) else {
+                    return copier.copy(ShardCopy(part: .records, view: joined), next)
+                }
+                DifferenceCopy(copier, log, found).run(next)
+            },
+            { [self] next in
+                if ablations.contains(.copyCalls) { return next(.success(())) }
+                copier.copy(ShardCopy(part: .calls, view: joined), next)
+            },
+            { [self] next in
+                whenKept(shard, since: losses) { isKept in
+                    self.withStream(shard) { if $0.generation == copier.generation { $0.hasAllPages = isKept } }
+                    next(
+                        isKept
+                            ? .success(())
+                            : .failure(RPCError(.dataLoss, "the disk of \(self.name) has dropped records of the copy"))
+                    )
+                }
+            },
+        ]
+        let steps =
+            (withStream(shard) { $0.hasAllPages } ? [] : pages) + [{ copier.wait(until: { $0.isCaughtUp }, $0) }]
+        ShardCopier.run(steps[...]) { [self] result in
+            copies.end(shard)
+            step(.copied(shard: shard, joined: joined, result))
+        }
+    }
+
+    // MARK: A new primary
+
+    func gather(_ shard: Int, view: UInt64, from name: String, isOfDisk: Bool) {
+        let copier = ShardCopier(self, shard: shard, from: name, view: view)
+        let losses = diskLosses
+        @Sendable func end(_ isDone: Bool) { step(.gathered(shard: shard, view: view, node: name, isDone: isDone)) }
+        guard isOfDisk else { return gatherTail(copier, end) }
+        @Sendable func keep(_ result: Result<Void, RPCError>) {
+            if case .success = result { whenKept(shard, since: losses, end) } else { end(false) }
+        }
+        if name == self.name { mergeFound(copier, keep) } else { copier.copy(ShardCopy(part: .disk, view: view), keep) }
+    }
+
+    /// S7. An answer counts only in the view that it was given in, and before this replica orders.
+    private func gatherTail(_ copier: ShardCopier, isLarge: Bool = false, _ end: @escaping @Sendable (Bool) -> Void) {
+        let (after, entry) = withStream(copier.shard) { ($0.last, $0.publication?.viewEntry) }
+        let request = GatherRequest(
+            shard: copier.shard,
+            view: copier.view,
+            after: after,
+            views: entry.map { [$0] } ?? []
+        )
+        environment.send(request, to: copier.source, timeoutMilliseconds: UInt32(isLarge ? times.bulk : times.silence))
+        {
+            [self] result in
+            guard case .success(let response) = result else {
+                guard case .failure(let error) = result, error.reason == .indeterminate else { return end(false) }
+                guard isLarge else { return gatherTail(copier, isLarge: true, end) }
+                // R8: a replica that answers heartbeats, but gives no tail, is dropped all the same.
+                if error.code == .deadlineExceeded, withStream(copier.shard, { $0.view == copier.view }) {
+                    step(.unanswered(node: copier.source))
+                }
+                return end(false)
+            }
+            let context = context
+            let isTaken = withStream(copier.shard) { stream in
+                guard stream.generation == copier.generation, stream.view == copier.view, !stream.role.isPrimary
+                else { return false }
+                return response.entries.withUnsafeBytes { entries in
+                    guard StreamEntry.check(entries) else { return false }
+                    stream.extend(entries, shift: ClockShift(theirs: response.now, ours: context.now), context)
+                    return entries.isEmpty || stream.last > after
+                }
+            }
+            if isTaken, !response.entries.isEmpty { gatherTail(copier, end) } else { end(isTaken) }
+        }
+    }
+
+    /// R10: what is left of this node's own disk, where the replica did not begin with it.
+    private func mergeFound(
+        _ copier: ShardCopier,
+        from cursor: ScanCursor = .start,
+        _ end: @escaping ShardCopier.Completion
+    ) {
+        guard let log, let found = log.found(copier.shard) else { return end(.success(())) }
+        var page = GetShardContentsResponse()
+        page.horizon = found.horizon
+        let wall = environment.wall
+        let next = found.scan(from: cursor, maxBytes: copies.pageBytes, budget: ShardCopier.sliceBudget) {
+            page.values.append(ShardValue($0, now: wall))
+            return true
+        }
+        do { try copier.take(page) } catch { return end(.failure(error)) }
+        if let next { return environment.after(milliseconds: 1) { self.mergeFound(copier, from: next, end) } }
+        log.removeFound(copier.shard)
+        reclamation.retire(found)
+        end(.success(()))
+    }
+}

@@ -1,0 +1,180 @@
+package import KVCore
+import KVDiskLog
+import KVSharding
+import KVStorage
+package import KVWire
+import Synchronization
+
+/// Answers the requests that one thread reads: Gets, Sets and Deletes in batches, all others in turns.
+///
+/// A batch goes through the files beside this one: `+decode`, `+dispatch`, then `+read`, `+write` or `+store`, and at the
+/// end of the event loop's pass `+pass`. That way allocates nothing for a request.
+package final class NodeHandler: RequestHandler {
+    let node: Node
+    let index: Int
+    /// Copied from the node, to save each request an indirection.
+    let table: ShardTable
+    let pool: MemoryPool
+    let limits: Limits
+    let longestCall: UInt64
+    let isDurableByDefault: Bool
+
+    let decoder = RequestDecoder()
+    let commands = UnsafeMutablePointer<Command>.allocate(capacity: ServerConnection.batchLimit)
+    let coldMethods = ColdMethod.table()
+    let frames = ResponseFrames()
+    let meter: RequestMeter
+    /// This thread's way to the disk; nil = the node keeps its records in memory only.
+    private let appender: Unmanaged<LogAppender>?
+    private let readSection: EpochReclamation.ReadSection
+
+    /// Takes what comes later than its batch.
+    let answers: any LateAnswers
+    let held = UnsafeMutablePointer<HeldAnswers>.allocate(capacity: 1)
+    /// `LoopSignals.bit` of this loop.
+    let loopBit: UInt64
+    let inbox: LoopInboxes.Inbox
+    /// Only the first loop has one.
+    @exclusivity(unchecked) private(set) var sender: StreamSender?
+    /// The shards that this loop looks at before its pass ends.
+    @exclusivity(unchecked) var dueShards: [Int] = []
+    @exclusivity(unchecked) var deadlineCheckAt = MonotonicTime.zero
+    /// Memory for the next answer to a Store.
+    @exclusivity(unchecked) var spareBytes: [UInt8] = []
+
+    @exclusivity(unchecked) package internal(set) var lateCount = 0
+    @exclusivity(unchecked) package internal(set) var lateBytes = 0
+    /// When the batch began, if its answers are timed; otherwise `.zero`.
+    @exclusivity(unchecked) var batchStart = StopwatchTime.zero
+
+    var sweeper = Sweeper()
+    var sweepDueAt = MonotonicTime.zero
+    var trimAt = MonotonicTime.zero
+
+    /// Connections of other servers.
+    var peers: Set<UInt64> = []
+    /// Connections of callers whose tokens or certificates let them administer.
+    var operators: Set<UInt64> = []
+    /// Connections whose requests were forwarded.
+    var waitingConnections: [UInt64: ConnectionLiveness] = [:]
+
+    init(node: Node, answers: any LateAnswers) {
+        self.node = node
+        self.answers = answers
+        (table, pool, limits, longestCall) = (node.table, node.pool, node.limits, node.times.longestCall)
+        (index, inbox) = node.inboxes.add(answers)
+        loopBit = LoopSignals.bit(ofLoop: index)
+        meter = node.info.makeMeter { [environment = node.environment] in environment.stopwatch }
+        isDurableByDefault = node.log?.isDurableByDefault ?? false
+        // The log keeps its appenders.
+        appender = node.log.map { .passUnretained($0.records.makeAppender()) }
+        readSection = node.reclamation.makeReadSection()
+        held.initialize(to: HeldAnswers(shardCount: node.shardCount, client: node.randomNumber(UInt64(index) + 2)))
+        if index == 0 { sender = StreamSender(self) }
+    }
+
+    deinit {
+        commands.deallocate()
+        held.deinitialize(count: 1).deallocate()
+    }
+
+    @inline(__always)
+    func context(_ now: MonotonicTime) -> StreamContext { StreamContext(now: now, appender: appender) }
+
+    /// Where the answer to a request goes that comes later; once for each.
+    func address(of request: RequestFrame) -> ReplyAddress {
+        lateCount += 1
+        var address = ReplyAddress(answers: answers, connection: request.connection, requestID: request.requestID)
+        address.observer = (meter, request.method, batchStart)
+        return address
+    }
+
+    package func beginPass() { frames.load = 0 }
+
+    package func handle(
+        _ requests: UnsafeBufferPointer<RequestFrame>,
+        now: MonotonicTime,
+        outputLimit: Int,
+        output: OutputBuffer
+    ) -> Int {
+        readSection.begin()
+        defer { readSection.end() }
+        batchStart = meter.beginBatch()
+        lateBytes = 0
+        let count = decode(requests)
+        var answered = 0
+        repeat {
+            dispatch(answered, Exchange(request: requests.baseAddress! + answered, now: now, output: output))
+            answered += 1
+        } while answered < count && output.count &+ lateBytes < outputLimit
+        return answered
+    }
+
+    package func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+        let start = meter.beginBatch()
+        (batchStart, lateBytes) = (start, 0)
+        meter.count(request.method)
+        let rest = withStores { beginCold(request, now: now, output: output) }
+        if start != .zero && rest == nil && output.count > 0 { meter.time(request.method, since: start) }
+        return rest
+    }
+
+    package func handleEach(
+        _ requests: UnsafeBufferPointer<RequestFrame>,
+        now: MonotonicTime,
+        output: OutputBuffer,
+        answered: (_ index: Int, _ lateBytes: Int) -> Void
+    ) {
+        readSection.begin()
+        defer { readSection.end() }
+        batchStart = meter.beginBatch()
+        var first = 0
+        while first < requests.count {
+            let count = decode(UnsafeBufferPointer(rebasing: requests[first...]))
+            for index in 0..<count {
+                lateBytes = 0
+                dispatch(index, Exchange(request: requests.baseAddress! + first + index, now: now, output: output))
+                answered(first + index, lateBytes)
+            }
+            first += count
+        }
+    }
+
+    package func hello(connection: UInt64, now: MonotonicTime) -> Hello {
+        var hello = Hello(
+            serverTimeMilliseconds: now.milliseconds,
+            limits: node.limits,
+            node: node.name,
+            serverVersion: node.info.serverVersion,
+            mapEpoch: node.mapEpoch,
+            cluster: node.cluster.name,
+            process: node.process,
+            challenge: node.proofs.challenge(of: connection)
+        )
+        hello.registry = Admission.hash(ofRegistry: node.info.registry)
+        hello.registryRevision = node.replication.withLock { $0.registryRevision }
+        return hello
+    }
+
+    /// A node's certificate proves membership as well as the cluster's secret does.
+    package func identified(connection: UInt64, names: [String]) {
+        let nodes = node.addresses
+        if names.contains(where: { nodes[$0] != nil }) { peers.insert(connection) }
+    }
+
+    package func isMember(connection: UInt64) -> Bool { peers.contains(connection) }
+
+    package func ended(connection: UInt64) {
+        peers.remove(connection)
+        operators.remove(connection)
+        waitingConnections.removeValue(forKey: connection)?.hasEnded.store(true, ordering: .relaxed)
+    }
+
+    /// Runs `body` where no store that it finds in the table is released.
+    func withStores<Result>(_ body: () -> Result) -> Result {
+        if readSection.isInside { return body() }
+        readSection.begin()
+        defer { readSection.end() }
+        return body()
+    }
+}

@@ -1,0 +1,341 @@
+import KVCore
+import KVDiskLog
+import KVStorage
+import KVWire
+import Synchronization
+
+/// What a step of a stream needs from the thread that runs it.
+struct StreamContext {
+    let now: MonotonicTime
+    /// The thread's way into the log; nil = the node has none. The node keeps it alive.
+    let appender: Unmanaged<LogAppender>?
+}
+
+/// What all streams of a node share.
+final class StreamSettings: Sendable {
+    let pool: MemoryPool
+    let log: NodeLog?
+    let ablations: Ablations
+    /// Seeds hash tables and the ids that the node gives to calls.
+    let seed: UInt64
+    /// What one shard's tail may take. Its witnessed calls, and each queue of its held answers, may take as much.
+    let shareBytes: Int
+    /// What the call tables of all shards may take together, and what they take.
+    let maxCallBytes: Int
+    let callBytes = Atomic(0)
+    /// The size at which a message between nodes ends, unless its only entry is larger.
+    let messageBytes: Int
+    /// Follows the wall clock at each tick.
+    let clockOffset = ClockOffset()
+
+    init(pool: MemoryPool, log: NodeLog?, ablations: Ablations, seed: UInt64, shardCount: Int, limits: Limits) {
+        self.pool = pool
+        self.log = log
+        self.ablations = ablations
+        self.seed = seed
+        let quarter = pool.limitBytes == 0 ? 1 << 30 : pool.limitBytes / 4
+        shareBytes = max(1 << 20, quarter / shardCount)
+        maxCallBytes = min(256 << 20, max(4 << 20, quarter))
+        messageBytes = min(256 << 10, limits.maxPayloadBytes - 512)
+    }
+
+    var hasRoomForCalls: Bool { callBytes.load(ordering: .relaxed) < maxCallBytes }
+
+    /// The wall clock at a moment of the monotonic one.
+    func wall(at now: MonotonicTime) -> WallTime { clockOffset.wall(at: now) }
+}
+
+/// One node's replica of one shard, as a state machine without I/O: the rules S1 to S12 of docs/replication.md.
+///
+/// `ShardTable` holds it under the shard's lock. This file has what every replica does. The primary's part is in the
+/// files `+execute` and `+followers`.
+struct ShardStream: ~Copyable {
+    let shard: Int
+    let settings: StreamSettings
+    /// What a read may look at without the shard's lock.
+    let gate: UnsafePointer<ReadGate>
+    /// Counts the replicas that the node has had of the shard.
+    let generation: UInt64
+    /// Nil = the node has no replica.
+    let store: ShardStore?
+
+    /// The number of the view in force; 0 = none.
+    private(set) var view: UInt64 = 0
+    private(set) var publication: Publication?
+    private(set) var role = ReplicaRole()
+    private(set) var hasEnoughMembers = true
+
+    /// The newest entry's version; none = the stream has not begun here.
+    var last = Version.none
+    /// All replicas have the entries up to this one.
+    private(set) var commit = Version.none
+    /// The commit when the shard last had its minimum of members: the writes up to it may be answered.
+    private(set) var acknowledged = Version.none
+    /// The first opening entry of a view that names this replica.
+    private(set) var opening = Version.none
+    /// The entries after `commit`.
+    var tail = ByteFIFO()
+    var calls: CallTable
+    /// What `StreamSettings.callBytes` has of `calls`.
+    private var countedCallBytes = 0
+    var witnessed = WitnessedSets()
+    /// A joining replica has copied all records and calls.
+    var hasAllPages = false
+
+    var disk = DiskPosition()
+    /// The log's count of losses before the first durable entry for which no flush has begun.
+    var lossCount: Int?
+    /// The newest version for which this replica has begun a flush.
+    var flushAsked = Version.none
+    /// The primary needs all disks to have the entries up to this one.
+    var flushWanted = Version.none
+
+    /// The other replicas, while this one is the primary.
+    var followers: [Follower] = []
+    var housekeeping = Housekeeping()
+    var loops = LoopSignals()
+
+    init(shard: Int, settings: StreamSettings, gate: UnsafePointer<ReadGate>, generation: UInt64, store: ShardStore?) {
+        self.shard = shard
+        self.settings = settings
+        self.gate = gate
+        self.generation = generation
+        self.store = store
+        calls = CallTable(seed: settings.seed)
+        gate.pointee.commit.store(0, ordering: .releasing)
+        gate.pointee.hasWitnessed.store(false, ordering: .releasing)
+    }
+
+    /// Tells the node what the call table takes, or that it is about to go.
+    @inline(__always)
+    mutating func countCallBytes(isEnding: Bool = false) {
+        let bytes = isEnding ? 0 : calls.bytes
+        if bytes == countedCallBytes { return }
+        settings.callBytes.add(bytes - exchange(&countedCallBytes, with: bytes), ordering: .relaxed)
+    }
+
+    @inline(__always)
+    func keeps(_ rule: Ablation) -> Bool { !settings.ablations.contains(rule) }
+
+    // MARK: Views
+
+    /// Takes on a view, or another role in it.
+    mutating func take(_ next: Publication, _ context: StreamContext) {
+        precondition(next.view >= view, "views follow each other")
+        let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
+        (view, role, publication) = (next.view, next.role, next)
+        hasEnoughMembers = next.tooFewMembers == nil
+        if next.role.isMember || next.isFirstMember, last.view < next.streamStart { begin(in: next.streamStart) }
+        if hasEnoughMembers { acknowledged = commit }
+        if !role.isPrimary { followers = [] }
+        if opensView { open(next, context) }
+        loops.notifyWaiting()
+    }
+
+    /// The shard has no earlier stream, or has lost it: this member begins one.
+    private mutating func begin(in view: UInt64) {
+        calls = CallTable(seed: settings.seed)
+        witnessed = WitnessedSets()
+        opening = .none
+        last = Version(view: view, count: 0)
+        raiseCommit(to: last)
+        releaseWitnessed()
+    }
+
+    /// S9: a joining replica may become a member.
+    var isCaughtUp: Bool { !opening.isNone && commit >= opening || !keeps(.caughtUp) }
+
+    // MARK: Entries
+
+    /// S2: applies a run from the primary of this replica's view.
+    mutating func receive(
+        _ run: Run,
+        _ entries: UnsafeRawBufferPointer,
+        shift: ClockShift,
+        _ context: StreamContext
+    ) -> StreamPosition {
+        guard store != nil, view > 0, !role.isPrimary, run.view == view || !keeps(.oneView), run.commit.view <= view
+        else {
+            return StreamPosition()
+        }
+        // S8: the stream of a joining replica begins at the primary's commit, and its pages bring the rest.
+        if !role.isMember, last.isNone || run.commit > last && keeps(.skipAhead) { last = run.commit }
+        extend(entries, shift: shift, context)
+        raiseCommit(to: min(run.commit, last))
+        return StreamPosition(view: run.view, last: last, disk: disk)
+    }
+
+    /// Applies those of the entries that follow `last` without a gap.
+    mutating func extend(_ entries: UnsafeRawBufferPointer, shift: ClockShift, _ context: StreamContext) {
+        StreamEntry.forEach(in: entries) { entry in
+            let header = entry.header
+            guard header.previous == last || !keeps(.inOrder), header.version > last, header.version.view <= view
+            else { return }
+            apply(entry, shift: shift, context)
+        }
+        if !witnessed.isEmpty { releaseWitnessed() }
+    }
+
+    /// R13: no limit holds for an entry. If the system itself has no memory, `last` stays, and the entry comes again.
+    mutating func apply(_ entry: StreamEntry, shift: ClockShift, _ context: StreamContext) {
+        guard let store else { return }
+        let header = entry.header
+        if header.flags.contains(.durable) { noteDurableEntry() }
+        var isStored = true
+        entry.forEachRecord { record, _ in
+            var record = record
+            record.deadline = shift.convert(record.deadline)
+            if !settings.put(record, header.version, in: store, ignoresLimit: true, context) { isStored = false }
+        }
+        guard isStored else { return }
+        let copy = tail.append(count: entry.bytes)
+        copy.copyMemory(from: entry.start, byteCount: entry.bytes)
+        entry.forEachRecord { record, offset in
+            guard record.deadline != 0 else { return }
+            let place = offset + MemoryLayout<StreamEntry.RecordHeader>.offset(of: \.deadline)!
+            copy.storeBytes(of: shift.convert(record.deadline), toByteOffset: place, as: UInt64.self)
+        }
+        note(header)
+    }
+
+    /// Makes an entry the last one, after its records are in place.
+    @inline(__always)
+    mutating func note(_ header: StreamEntry.Header) {
+        last = header.version
+        guard header.call.isNone else {
+            let isFailed = header.flags.contains(.conditionFailed)
+            return calls.note(
+                header.call,
+                CallResult(version: last, current: header.current, isConditionFailed: isFailed)
+            )
+        }
+        calls.raiseFloor(to: header.call.began)
+        if !keeps(.floor), header.flags.isEmpty { calls.forgetFloor() }
+        if header.flags.contains(.opening), opening.isNone, last.view >= publication?.joined ?? 0 { opening = last }
+    }
+
+    mutating func raiseCommit(to version: Version) {
+        guard version > commit else { return }
+        assert(version <= last, "a replica has all that is committed")
+        commit = version
+        if hasEnoughMembers { acknowledged = version }
+        gate.pointee.commit.store(version.rawValue, ordering: .releasing)
+        if !tail.isEmpty { tail.removeFirst(version == last ? tail.count : position(after: version) - tail.start) }
+        loops.notifyWaiting()
+    }
+
+    /// Where the tail's first entry above `version` begins.
+    func position(after version: Version) -> Int {
+        var position = tail.start
+        while position < tail.end {
+            let entry = StreamEntry(start: tail.address(of: position))
+            if entry.header.version > version { break }
+            position += entry.bytes
+        }
+        return position
+    }
+
+    /// The entries from a position on that fit into `maxBytes`, but at least one, and the version of the last of them.
+    /// They hold until the tail changes.
+    func entries(from position: Int, maxBytes: Int) -> (bytes: UnsafeRawBufferPointer, last: Version)? {
+        guard position < tail.end else { return nil }
+        var (count, newest) = (tail.end - position, last)
+        if count > maxBytes {
+            count = 0
+            while position + count < tail.end {
+                let entry = StreamEntry(start: tail.address(of: position + count))
+                if count > 0 && count + entry.bytes > maxBytes { break }
+                (count, newest) = (count + entry.bytes, entry.header.version)
+            }
+        }
+        return (UnsafeRawBufferPointer(start: tail.address(of: position), count: count), newest)
+    }
+
+    // MARK: The disk
+
+    mutating func noteDurableEntry() {
+        if lossCount == nil { lossCount = settings.log?.records.lossCount }
+    }
+
+    /// A flush begins that covers all entries so far.
+    mutating func beginFlush() -> ShardFlush {
+        flushAsked = last
+        return ShardFlush(shard: shard, generation: generation, last: last, lossCount: lossCount.take())
+    }
+
+    mutating func end(_ flush: ShardFlush, isDurable: Bool) {
+        guard flush.generation == generation else { return }
+        disk.flushed = max(disk.flushed, flush.last)
+        if !isDurable { disk.lost = max(disk.lost, flush.last) }
+        loops.notifyWaiting()
+    }
+}
+
+/// A flush of one replica's entries that is under way.
+struct ShardFlush: Sendable {
+    let shard: Int
+    let generation: UInt64
+    let last: Version
+    let lossCount: Int?
+}
+
+extension StreamSettings {
+    /// Merges a record into its table, and then into the log. False = there is no memory for it.
+    @inline(__always)
+    func put(
+        _ record: StreamEntry.Record,
+        _ version: Version,
+        in store: ShardStore,
+        at place: KeyPlace? = nil,
+        ignoresLimit: Bool,
+        _ context: StreamContext
+    ) -> Bool {
+        let place = place ?? KeyPlace(record.key, pool)
+        let stripe = store.stripe(place.hash)
+        stripe.lock()
+        let outcome = stripe.merge(
+            key: record.key,
+            hash: place.hash,
+            fingerprint: place.fingerprint,
+            value: record.value,
+            version: version,
+            expiresAt: record.deadline,
+            kind: record.kind,
+            ignoresLimit: ignoresLimit,
+            now: context.now.milliseconds
+        )
+        stripe.unlock()
+        switch outcome {
+        case .outOfMemory: return false
+        case .superseded: return true
+        // An earlier copy of the same record may not have reached the disk.
+        case .stored, .unchanged:
+            guard let appender = context.appender, let log else { return true }
+            let deadline = log.byWallClock(MonotonicTime(milliseconds: record.deadline))
+            let logged = LogRecord(
+                key: record.key,
+                value: record.value,
+                version: version,
+                deadline: deadline.milliseconds,
+                kind: record.kind
+            )
+            appender._withUnsafeGuaranteedRef { _ = $0.append(logged) }
+            return true
+        }
+    }
+}
+
+/// The two hashes of a key.
+struct KeyPlace {
+    /// `MemoryPool.hash`.
+    let hash: UInt64
+    /// `RoutingHash.fingerprint`.
+    let fingerprint: UInt64
+}
+
+extension KeyPlace {
+    @inline(__always)
+    init(_ key: UnsafeRawBufferPointer, _ pool: MemoryPool) {
+        self.init(hash: pool.hash(key), fingerprint: RoutingHash.fingerprint(key))
+    }
+}

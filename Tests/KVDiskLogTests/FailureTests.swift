@@ -1,0 +1,224 @@
+import KVCore
+import KVDiskLog
+import SimulatedDisk
+import Testing
+
+/// A disk in trouble, one story each.
+@Suite struct FailureTests {
+    private let disk = SimulatedDisk(seed: 1)
+    private let log: RecordLog
+    private let appender: LogAppender
+
+    init() throws {
+        log = try Loaded(disk).recovery.start(now: 0)
+        appender = log.makeAppender()
+    }
+
+    private func reload() throws -> Loaded {
+        disk.restart()
+        return try Loaded(disk)
+    }
+
+    @Test func recordsWaitForADiskThatComesBack() throws {
+        disk.setFaults { $0.failures = 1 }
+        let ordinal = appender.append(Row("k", "v", at: 1))
+        #expect(!log.flush(now: 1) && !log.state.takesTombstones)
+        #expect(log.state.reason?.contains("input/output error") == true)
+        #expect(appender.durability(of: ordinal) == .pending)
+        #expect(log.backlog(now: 500).milliseconds == 500)
+
+        disk.setFaults { $0.failures = 0 }
+        #expect(log.flush(now: 501) && log.state == .healthy)
+        #expect(appender.durability(of: ordinal) == .durable)
+        #expect(log.backlog(now: 501).bytes == 0 && log.backlog(now: 501).milliseconds == 0)
+        let loaded = try reload()
+        #expect(loaded.rows["k"] != nil && loaded.faults.isEmpty && !loaded.recovery.report.wasClosed)
+    }
+
+    /// The event loop goes on, in bounded memory, while a flush hangs.
+    @Test func aDiskThatDoesNotKeepUpLosesRecordsNotMemory() throws {
+        let first = appender.append(Row("k", "v", at: 1))
+        for time in 2..<1000 { appender.append(Row("k", "v", at: UInt64(time))) }
+        #expect(log.backlog(now: 0).bytes < 5 << 10)
+        #expect(appender.durability(of: first) == .lost)
+        #expect(log.state.reason?.contains("does not keep up") == true)
+        let last = appender.append(Row("k", "last", at: 1000))
+
+        #expect(log.flush(now: 1) && appender.durability(of: last) == .durable)
+        #expect(log.state == .incomplete(reason: "records were dropped: the disk did not keep up"))
+        #expect(log.wantsCheckpoint(liveBytes: 100))
+        #expect(try reload().faults == [.incomplete])
+    }
+
+    @Test func aCheckpointHealsWhatWasLost() throws {
+        for time in 1..<1000 { appender.append(Row("k", "v", at: UInt64(time))) }
+        log.flush(now: 1)
+        try log.checkpoint([Row("k", "v", at: 999)])
+        #expect(log.state == .healthy)
+        #expect(try reload().faults.isEmpty)
+    }
+
+    @Test func theLogReusesItsFilesAndNothingOldComesBack() throws {
+        var time: UInt64 = 0
+        let write = { (key: String, count: Int) in
+            for _ in 0..<count {
+                time += 1
+                appender.append(Row(key, String(repeating: key, count: 30), at: time))
+                log.flush(now: 0)
+            }
+        }
+        write("old", 300)
+        try log.checkpoint([Row("kept", "v", at: 1)])
+        while log.tidy() {}
+        let sparesBefore = try disk.names().filter { $0.hasPrefix("spare") }
+        write("new", 40)
+        let sparesAfter = try disk.names().filter { $0.hasPrefix("spare") }
+        #expect(sparesBefore.count == 4 && Set(sparesAfter).isStrictSubset(of: sparesBefore))
+        let loaded = try reload()
+        #expect(Set(loaded.rows.keys) == ["kept", "new"] && loaded.faults.isEmpty)
+    }
+
+    @Test func aFullDiskTakesTombstones() throws {
+        let used = disk.usedBytes
+        disk.setFaults { $0.capacity = used }
+        var time: UInt64 = 0
+        while log.state.takesLiveRecords, time < 1000 {
+            time += 1
+            appender.append(Row("k\(time)", "v", at: time))
+            log.flush(now: 0)
+        }
+        #expect(log.state.takesTombstones && log.state.reason?.contains("no space left") == true)
+        let refused = appender.append(Row("k", "v", at: time + 1))
+        #expect(refused == 0 && appender.durability(of: refused) == .lost)
+        for number in 1...20 {
+            let ordinal = appender.append(Row(deleted: "k\(number)", at: time + 2))
+            #expect(log.flush(now: 0) && appender.durability(of: ordinal) == .durable)
+        }
+
+        disk.setFaults { $0.capacity = .max }
+        while log.tidy() {}
+        #expect(log.state.takesLiveRecords && log.wantsCheckpoint(liveBytes: 0), "the refused record is missing")
+        let loaded = try reload()
+        #expect(loaded.faults == [.incomplete] && loaded.rows["k1"]?.kind == .deleted)
+    }
+
+    @Test func notesOutliveTheirSegments() throws {
+        log.setNote("incarnation", to: [1])
+        log.setNote("floor", to: [7])
+        #expect(log.flush(now: 0))
+        log.setNote("incarnation", to: [2])
+        for time in 1..<300 {
+            appender.append(Row("k", "v", at: UInt64(time)))
+            log.flush(now: 0)
+        }
+        try log.checkpoint([])
+        while log.tidy() {}
+        let loaded = try reload()
+        #expect(loaded.recovery.notes == ["incarnation": [2], "floor": [7]] && loaded.rows.isEmpty)
+        #expect(try loaded.recovery.start(now: 0).note("incarnation") == [2])
+    }
+
+    /// A newer record that is expired hides an older one without a deadline, so a loader sees both.
+    @Test func expiredRecordsComeBackToo() throws {
+        appender.append(Row("k", "old", at: 1))
+        appender.append(Row("k", "new", at: 2, deadline: 1))
+        #expect(log.flush(now: 0))
+        #expect(try reload().rows["k"]?.value == "new")
+    }
+
+    /// The system still shows what it failed to flush, and never writes it by itself.
+    @Test func whatTheNextProcessReadsAfterAFailedFlushOutlivesAPowerCut() throws {
+        for seed in 0..<200 as Range<UInt64> {
+            let disk = SimulatedDisk(seed: seed)
+            let log = try Loaded(disk).recovery.start(now: 0)
+            log.makeAppender().append(Row("k", "v", at: 1))
+            disk.setFaults { $0.failures = 0.5 }
+            _ = log.flush(now: 1)
+            disk.setFaults { $0.failures = 0 }
+            let before = try Loaded(disk)
+            _ = try before.recovery.start(now: 2)
+            disk.restart()
+            let after = try Loaded(disk)
+            try #require(after.faults.isEmpty && after.rows.keys == before.rows.keys, "seed \(seed)")
+        }
+    }
+
+    /// Overwrites one key until the log has taken all room.
+    private func fillDisk() {
+        let used = disk.usedBytes
+        disk.setFaults { $0.capacity = used + (100 << 10) }
+        for time in 1..<5000 where log.state.takesLiveRecords {
+            appender.append(Row("k", "v", at: UInt64(time)))
+            log.flush(now: 0)
+        }
+        #expect(!log.state.takesLiveRecords)
+    }
+
+    @Test func aCheckpointFreesADiskThatTheLogHasFilled() throws {
+        fillDisk()
+        #expect(log.wantsCheckpoint(liveBytes: 100) && !log.wantsCheckpoint(liveBytes: 50 << 10))
+        try log.checkpoint([Row("k", "last", at: 5000)])
+        while log.tidy() {}
+        #expect(log.state == .healthy)
+        #expect(try reload().rows["k"]?.value == "last")
+    }
+
+    @Test func aCheckpointThatDoesNotFitTakesNothingFromTheLog() throws {
+        let used = disk.usedBytes
+        disk.setFaults { $0.capacity = used + (50 << 10) }
+        #expect(#expect(throws: DiskError.self) { try log.beginCheckpoint(bytes: 100 << 10) }?.isFull == true)
+        while log.tidy() {}
+        for time in 1...200 {
+            appender.append(Row("k", "v", at: UInt64(time)))
+            #expect(log.flush(now: 0) && log.state == .healthy)
+        }
+    }
+
+    @Test func aRemovedFileIsNoticedAndWrittenAgain() throws {
+        for time in 1...200 {
+            appender.append(Row("k\(time)", "v", at: UInt64(time)))
+            log.flush(now: 0)
+        }
+        let oldest = try #require(disk.names().filter { $0.hasPrefix("log-") }.min())
+        try disk.remove(oldest)
+        while log.tidy() {}
+        #expect(log.state == .incomplete(reason: "its file \(oldest) was removed") && log.wantsCheckpoint(liveBytes: 1))
+        try log.checkpoint([Row("k1", "v", at: 1)])
+        #expect(try log.state == .healthy && reload().faults.isEmpty)
+    }
+
+    @Test func aLogWithoutAReserveNeedsOneFile() throws {
+        let disk = SimulatedDisk(seed: 1)
+        var configuration = RecordLog.Configuration.small
+        configuration.reservedSegments = 0
+        let log = try Loaded(disk, configuration).recovery.start(now: 0)
+        #expect(try log.state == .healthy && !disk.names().contains { $0.hasPrefix("spare") })
+    }
+
+    @Test func theLogLeavesACheckpointItsRoom() throws {
+        let checkpoint = try log.beginCheckpoint(bytes: 100 << 10)
+        fillDisk()
+        let sweep = checkpoint.makeAppender()
+        for key in 0..<300 { sweep.append(Row("\(key)", String(repeating: "v", count: 100), at: 1)) }
+        try checkpoint.finish()
+        #expect(try reload().rows.count == 301)
+    }
+
+    @Test func aFileThatCannotBeOpenedStopsTheStart() throws {
+        appender.append(Row("k", "v", at: 1))
+        try log.close()
+        let file = try disk.names().first { $0.hasPrefix("log") }
+        disk.setFaults { $0.forbidden = file }
+        #expect(throws: DiskError.self) { try Loaded(disk).recovery.start(now: 0) }
+        disk.setFaults { $0.forbidden = nil }
+        #expect(try reload().rows["k"] != nil)
+    }
+
+    @Test func theNameOfAMissingFileIsNotUsedAgain() throws {
+        try log.close()
+        let missing = try disk.names().filter { !$0.hasPrefix("manifest") }
+        for name in missing { try disk.remove(name) }
+        _ = try Loaded(disk).recovery.start(now: 0)
+        #expect(try !disk.names().contains { $0.hasPrefix("log") && missing.contains($0) })
+    }
+}

@@ -1,0 +1,40 @@
+import KVDiskLog
+import SimulatedDisk
+
+/// What a directory gives back.
+struct Loaded {
+    var recovery: Recovery
+    var rows: [String: Row] = [:]
+
+    init(_ disk: any Disk, _ configuration: RecordLog.Configuration = .small) throws(LogError) {
+        recovery = try Recovery(disk: disk, identity: .test, configuration: configuration)
+        while recovery.loadNext({ rows.merge(Row($0)) }) {}
+    }
+
+    var faults: [LogFault] { recovery.report.faults }
+}
+
+extension LogIdentity {
+    static let test = LogIdentity(cluster: "c1", node: "n1")
+}
+
+extension RecordLog.Configuration {
+    /// Segments that fill soon.
+    static var small: Self {
+        var configuration = Self()
+        configuration.segmentBytes = 8 << 10
+        configuration.frameBytes = 512
+        configuration.maxBufferedBytes = 4 << 10
+        return configuration
+    }
+}
+
+extension RecordLog {
+    /// A complete checkpoint of these rows.
+    func checkpoint(_ rows: some Collection<Row>) throws {
+        let checkpoint = try beginCheckpoint(bytes: rows.count * 32)
+        let appender = checkpoint.makeAppender()
+        for row in rows { appender.append(row) }
+        try checkpoint.finish()
+    }
+}

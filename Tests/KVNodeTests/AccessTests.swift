@@ -1,0 +1,238 @@
+import KVCore
+import KVSecurity
+import KVSharding
+import KVWire
+import Testing
+
+@testable import KVNode
+
+/// One guarded node, as callers with different proofs meet it.
+private final class GuardedServer {
+    let server = Server()
+    let rules: AccessRules
+    let handler: GuardedHandler
+    private let output = OutputBuffer()
+
+    init(_ list: String) throws {
+        rules = AccessRules(try AccessList(list))
+        handler = GuardedHandler(server.handler, rules: rules)
+    }
+
+    /// The status of the answers to requests that arrive together on one connection; nil = it is not `StatusCode`'s.
+    func send(_ requests: [(method: Method, payload: [UInt8])], connection: UInt64) -> [StatusCode?] {
+        let bytes = requests.enumerated().flatMap { Server.frame($1.method, UInt32($0), $1.payload) }
+        var state = ServerConnection(limits: server.limits, number: connection)
+        var rest = (Preface.bytes + bytes)[...]
+        output.clear()
+        while !rest.isEmpty {
+            let progress = rest.withUnsafeBytes {
+                state.receive($0, handler: handler, now: server.now, outputLimit: 1 << 20, output: output)
+            }
+            rest = rest.dropFirst(progress.consumed)
+            guard progress.awaitsTurn else { continue }
+            let begun = rest.withUnsafeBytes {
+                state.begin($0, handler: handler, now: server.now, output: output)
+            }
+            while let answer = begun.rest, !answer.step(now: server.now, output: output) {}
+            rest = rest.dropFirst(begun.consumed)
+        }
+        _ = handler.endPass(now: server.now)
+        let late = server.world.takeAnswers().flatMap(\.frames)
+        return Self.codes(Array(output.bytes) + late)
+    }
+
+    func send(_ method: Method, connection: UInt64) -> StatusCode? {
+        send([(method, [])], connection: connection).first ?? nil
+    }
+
+    private static func codes(_ bytes: [UInt8]) -> [StatusCode?] {
+        var codes: [StatusCode?] = []
+        bytes.withUnsafeBytes { bytes in
+            var rest = bytes[...]
+            while case .frame(let header, let payload) = FrameParser.next(
+                UnsafeRawBufferPointer(rebasing: rest),
+                maxPayloadBytes: 1 << 30
+            ) {
+                if header.type == FrameType.response.rawValue {
+                    codes.append(StatusCode(rawValue: UInt8(truncatingIfNeeded: header.code)))
+                }
+                rest = rest.dropFirst(FrameHeader.byteCount + payload.count)
+            }
+        }
+        return codes
+    }
+}
+
+struct AccessTests {
+    /// What a caller with one permission may call; `.heartbeat` and its like are for servers, whatever the token.
+    private static let allowed: [(Permissions, Set<Method>)] = [
+        (.read, [.get, .getShardContents]),
+        (.write, [.set, .delete, .replicateSet, .raiseVersions]),
+        (.administer, [.recover]),
+    ]
+    private static let forKnownCallers: Set<Method> = [.getStatus, .getShardMap, .getView]
+    private static let forEverybody: Set<Method> = [.authenticate, .introduce]
+    private static let forServers: Set<Method> = [.heartbeat, .store, .gather, .passOn]
+
+    private static func isRefused(_ code: StatusCode?) -> Bool {
+        code == .permissionDenied || code == .unauthenticated
+    }
+
+    @Test func everyMethodOfTheDescriptorsHasARule() {
+        let known = Self.allowed.reduce(into: Self.forKnownCallers.union(Self.forEverybody).union(Self.forServers)) {
+            $0.formUnion($1.1)
+        }
+        #expect(known == Set(Method.all.map(\.method)))
+        #expect(Method(rawValue: 0x0777).need == .nothing)
+    }
+
+    @Test(arguments: 0..<8)
+    func aTokenAllowsWhatItSaysAndNoMore(bits: UInt8) throws {
+        let permissions = Permissions(rawValue: bits)
+        let token = AccessToken.random()
+        // Without permissions the token is one that the list does not have.
+        let guarded = try GuardedServer(permissions.isEmpty ? "" : "web \(permissions) \(token.digest)")
+        let proof = (Method.authenticate, AuthenticateRequest(token: token.text).encoded())
+        var may = permissions.isEmpty ? [] : Self.forKnownCallers
+        for (permission, methods) in Self.allowed where permissions.contains(permission) { may.formUnion(methods) }
+        for (number, entry) in Method.all.enumerated() where !Self.forEverybody.contains(entry.method) {
+            let codes = guarded.send([proof, (entry.method, [])], connection: UInt64(number + 10))
+            #expect(codes.first == (permissions.isEmpty ? .unauthenticated : .ok))
+            #expect(codes.count == 2)
+            #expect(Self.isRefused(codes.last!) == !may.contains(entry.method), "\(entry.name) with \(permissions)")
+        }
+    }
+
+    @Test func nothingIsAllowedWithoutAProof() throws {
+        let guarded = try GuardedServer("web read \(AccessToken.random().digest)")
+        for (method, name) in Method.all where method != .authenticate && method != .introduce {
+            #expect(guarded.send(method, connection: 1) == .unauthenticated, "\(name)")
+        }
+    }
+
+    /// Decoding text that is no UTF-8 is slow.
+    @Test func requestsThatEverybodyMaySendAreSmall() throws {
+        let guarded = try GuardedServer("web read certificate")
+        guarded.handler.identified(connection: 7, names: ["web"])
+        let payload = AuthenticateRequest(token: String(repeating: "x", count: 3000)).encoded()
+        for method in Self.forEverybody.union(Self.forKnownCallers) {
+            #expect(guarded.send([(method, payload)], connection: 7) == [.resourceExhausted], "\(method.name)")
+            #expect(guarded.send([(method, payload)], connection: 8) == [.unauthenticated], "\(method.name)")
+        }
+    }
+
+    @Test func refusalsAreCountedAndKeptForTheLog() throws {
+        let guarded = try GuardedServer("web read certificate")
+        guarded.handler.identified(connection: 7, names: ["web"])
+        guarded.handler.identified(connection: 8, names: ["stranger"])
+        _ = guarded.send(.get, connection: 7)
+        #expect(guarded.rules.takeRefusals() == nil)
+        _ = guarded.send(.set, connection: 7)
+        _ = guarded.send(.set, connection: 8)
+        let callGuard = TokenGuard(guarded.server.handler, rules: guarded.rules)
+        _ = callGuard.refusal(of: .set, token: nil, connection: 9, names: ["other"])
+        let refusals = try #require(guarded.rules.takeRefusals())
+        #expect(refusals.count == 3 && refusals.last.hasSuffix("n1 lists no certificate of other: add it to --tokens"))
+        #expect(guarded.rules.takeRefusals() == nil)
+        let sets = try #require(guarded.server.node.requestTotals.first { $0.method == "Set" })
+        #expect(sets.requests == 3 && sets.errors == [.permissionDenied: 1, .unauthenticated: 2])
+    }
+
+    @Test func errorsSayWhatIsMissing() throws {
+        let list = try AccessList("web read certificate")
+        func message(_ proof: Caller.Proof, _ method: Method) -> String? {
+            Caller(proof, by: list).refusal(of: method, at: "n1")?.description
+        }
+        #expect(
+            message(.certificate(["web"]), .set)
+                == "PERMISSION_DENIED: kv.Kv.Set needs the permission write, and this caller has read"
+        )
+        #expect(
+            message(.nothing, .get)
+                == "UNAUTHENTICATED: kv.Kv.Get needs the permission read, and the client has sent no token: "
+                + "commands take it from --token-file or SHARDKV_TOKEN"
+        )
+        #expect(
+            message(.certificate(["x"]), .getStatus)?.hasSuffix("n1 lists no certificate of x: add it to --tokens")
+                == true
+        )
+        #expect(message(.certificate(["web"]), .get) == nil)
+        let token = AccessToken.random()
+        let refusal = try #require(message(.token(token.digest), .get))
+        #expect(refusal.hasSuffix("n1 does not know the token: it is revoked, or not yet in --tokens"))
+        #expect(!refusal.contains(token.text) && !refusal.contains(token.digest.description))
+    }
+
+    @Test func aRemovedTokenEndsWithItsLine() throws {
+        let (old, new) = (AccessToken.random(), AccessToken.random())
+        let guarded = try GuardedServer("web read \(old.digest)")
+        let proof = (Method.authenticate, AuthenticateRequest(token: old.text).encoded())
+        let get = (Method.get, GetRequest(key: guarded.server.key()).encoded())
+        #expect(guarded.send([proof, get], connection: 5) == [.ok, .ok])
+        guarded.rules.replace(with: try AccessList("web read \(old.digest)\nweb read \(new.digest)"))
+        guarded.handler.beginPass()
+        #expect(guarded.send([get], connection: 5) == [.ok])
+        guarded.rules.replace(with: try AccessList("web read \(new.digest)"))
+        guarded.handler.beginPass()
+        #expect(guarded.send([get], connection: 5) == [.unauthenticated])
+    }
+
+    /// Those that come alone are answered together, from all callers.
+    @Test func requestsOfSeveralConnectionsAreJudgedEachByItsOwn() throws {
+        let token = AccessToken.random()
+        let guarded = try GuardedServer("web read \(token.digest)")
+        let proof = (Method.authenticate, AuthenticateRequest(token: token.text).encoded())
+        for connection in [2, 3, 5] as [UInt64] { #expect(guarded.send([proof], connection: connection) == [.ok]) }
+        let payload = GetRequest(key: guarded.server.key()).encoded()
+        payload.withUnsafeBytes { payload in
+            let requests = (1...5).map {
+                RequestFrame(method: .get, requestID: 1, timeoutMilliseconds: 0, payload: payload, connection: $0)
+            }
+            let output = OutputBuffer()
+            var refused: [Int] = []
+            requests.withUnsafeBufferPointer {
+                guarded.handler.handleEach($0, now: guarded.server.now, output: output) { index, _ in
+                    if FrameHeader(reading: output.bytes.baseAddress!).code != 0 { refused.append(index) }
+                    output.clear()
+                }
+            }
+            #expect(refused == [0, 3])
+        }
+    }
+
+    /// As they come by gRPC, from many callers on one connection.
+    @Test func callsThatBringTheirProofAreJudgedEachByItsOwn() throws {
+        let (reader, operatorToken) = (AccessToken.random(), AccessToken.random())
+        let server = Server()
+        let rules = AccessRules(try AccessList("web read \(reader.digest)\nops administer \(operatorToken.digest)"))
+        let callGuard = TokenGuard(server.handler, rules: rules)
+        func code(_ method: Method, _ token: AccessToken? = nil, names: [String] = []) -> StatusCode? {
+            let token = token.map { Array($0.text.utf8) }
+            return callGuard.refusal(of: method, token: token, connection: 7, names: names)?.code
+        }
+        #expect(code(.get, reader) == nil)
+        #expect(code(.set, reader) == .permissionDenied)
+        #expect(code(.recover, operatorToken) == nil)
+        for method in [Method.get, .set, .recover, .getStatus] { #expect(code(method) == .unauthenticated) }
+        #expect(code(.recover, reader) == .permissionDenied)
+        #expect(code(.get, names: ["web"]) == .unauthenticated)
+        rules.replace(with: try AccessList("web read certificate"))
+        #expect(code(.get, names: ["web"]) == nil)
+        // What a call shows itself counts for it.
+        #expect(code(.get, reader, names: ["web"]) == .unauthenticated)
+        server.handler.identified(connection: 7, names: ["n1"])
+        #expect(code(.set) == nil)
+    }
+
+    @Test func aNodesCertificateProvesMembership() throws {
+        let guarded = try GuardedServer("web read certificate")
+        guarded.handler.identified(connection: 7, names: ["web"])
+        guarded.handler.identified(connection: 8, names: ["n1"])
+        #expect(guarded.send(.heartbeat, connection: 7) == .unauthenticated)
+        #expect(guarded.send(.set, connection: 7) == .permissionDenied)
+        #expect(!Self.isRefused(guarded.send(.heartbeat, connection: 8)))
+        #expect(!Self.isRefused(guarded.send(.set, connection: 8)))
+        guarded.handler.ended(connection: 8)
+        #expect(guarded.send(.heartbeat, connection: 8) == .unauthenticated)
+    }
+}

@@ -1,0 +1,153 @@
+import KVCore
+import KVHistory
+import KVSharding
+import Testing
+
+@testable import KVNode
+
+@Suite struct CallTableTests {
+    /// The rules of S5, as plainly as they can be written.
+    private struct Model {
+        struct Client {
+            var firstOpen: UInt64 = 0
+            var newestBegan: UInt64 = 0
+            var calls: [UInt64: (began: UInt64, result: CallResult)] = [:]
+        }
+
+        var floor: UInt64 = 0
+        var clients: [UInt64: Client] = [:]
+
+        func find(_ call: CallID) -> CallTable.Finding {
+            let client = clients[call.client] ?? Client()
+            if call.number < client.firstOpen { return .tooOld }
+            if let known = client.calls[call.number] { return .known(known.result) }
+            return call.began <= floor ? .tooOld : .new
+        }
+
+        mutating func note(_ call: CallID, _ result: CallResult) {
+            var client = clients[call.client] ?? Client()
+            client.firstOpen = max(client.firstOpen, call.firstOpen)
+            client.newestBegan = max(client.newestBegan, call.began)
+            client.calls[call.number] = (call.began, result)
+            clients[call.client] = client
+        }
+
+        mutating func raiseFloor(to time: UInt64) {
+            floor = max(floor, time)
+            clients = clients.filter { $0.value.newestBegan > floor }
+            for (id, client) in clients { clients[id]?.calls = client.calls.filter { $0.value.began > floor } }
+        }
+    }
+
+    /// Clients whose calls arrive in any order and more than once, and whose clocks go back and forth.
+    private struct Traffic {
+        var random: SeededRandom
+        let clientCount: Int
+        var series: [UInt64: CallSeries] = [:]
+        var calls: [CallID] = []
+        var now: UInt64 = 10_000
+
+        mutating func next() -> CallID {
+            now += 1
+            if random.chance(0.6) || calls.isEmpty {
+                let client = UInt64(random.number(1...clientCount))
+                let clock = now - UInt64(random.number(0...100))
+                calls.append(series[client, default: CallSeries()].begin(client: client, now: clock))
+            }
+            if calls.count > 20 {
+                for call in calls.suffix(20) where random.chance(0.2) { series[call.client]?.end(call) }
+                // No call stays open for long.
+                series[calls[calls.count - 21].client]?.end(calls[calls.count - 21])
+            }
+            let age = random.number(0...min(calls.count - 1, random.chance(0.9) ? 10 : 1000))
+            return calls[calls.count - 1 - age]
+        }
+
+        mutating func result() -> CallResult {
+            let isFailed = random.chance(0.3)
+            let current = isFailed ? Version(rawValue: random.next()) : .none
+            return CallResult(version: Version(rawValue: now), current: current, isConditionFailed: isFailed)
+        }
+    }
+
+    @Test(arguments: [1, 5, 2000], 0..<3 as Range<UInt64>)
+    func itAgreesWithTheModelAndTakesNoCallTwice(clientCount: Int, seed: UInt64) throws {
+        var traffic = Traffic(random: SeededRandom(seed: seed), clientCount: clientCount)
+        var table = CallTable(seed: seed)
+        var model = Model()
+        var executed: Set<CallID> = []
+        var (knownCount, tooOldCount) = (0, 0)
+        for _ in 0..<4000 {
+            let call = traffic.next()
+            let finding = table.find(call)
+            try #require(finding == model.find(call))
+            switch finding {
+            case .known: knownCount += 1
+            case .tooOld: tooOldCount += 1
+            case .new:
+                try #require(executed.insert(call).inserted)
+                let result = traffic.result()
+                table.note(call, result)
+                model.note(call, result)
+            }
+            guard traffic.random.chance(0.01) else { continue }
+            let floor = traffic.now - UInt64(traffic.random.number(0...500))
+            table.raiseFloor(to: floor)
+            model.raiseFloor(to: floor)
+        }
+        #expect(min(executed.count, knownCount, tooOldCount) > 50)
+        table.raiseFloor(to: traffic.now)
+        let (bytes, newestBegan) = (table.bytes, table.newestBegan)
+        #expect(bytes == 0 && newestBegan == 0)
+    }
+
+    /// A joining replica gets the stream from some moment on, and each part of the table at another later moment.
+    @Test(arguments: [1, 5, 2000], [100, 1 << 20])
+    func aCopyInPartsKnowsAllThatItsSourceKnows(clientCount: Int, partBytes: Int) {
+        var traffic = Traffic(random: SeededRandom(seed: 7), clientCount: clientCount)
+        var source = CallTable(seed: 1)
+        var copy = CallTable(seed: 2)
+        func write(count: Int, isStreamed: Bool) {
+            for _ in 0..<count {
+                let call = traffic.next()
+                guard source.find(call) == .new else { continue }
+                let result = traffic.result()
+                source.note(call, result)
+                if isStreamed { copy.note(call, result) }
+            }
+        }
+        write(count: 500, isStreamed: false)
+        source.raiseFloor(to: traffic.now - 200)
+        let count = source.partCount(partBytes: partBytes)
+        #expect((count > 1) == (partBytes == 100))
+        for index in 0..<count {
+            let part = source.part(index, of: count)
+            write(count: 2, isStreamed: true)
+            let isMerged = part.withUnsafeBytes { copy.merge($0) }
+            #expect(isMerged)
+        }
+        let differing = traffic.calls.filter { copy.find($0) != source.find($0) }
+        #expect(differing.isEmpty)
+    }
+
+    @Test func closedCallsTakeNoMemory() {
+        var table = CallTable(seed: 1)
+        for number in 1...10_000 as ClosedRange<UInt64> {
+            let call = CallID(client: 1, number: number, firstOpen: number - min(number, 3), began: number)
+            table.note(call, CallResult(version: Version(rawValue: number)))
+        }
+        let bytes = table.bytes
+        #expect(bytes < 2000)
+    }
+
+    @Test func bytesThatAreNoPartAreRefused() {
+        var source = CallTable(seed: 1)
+        source.note(CallID(client: 1, number: 1, firstOpen: 1, began: 5), CallResult(version: Version(rawValue: 1)))
+        let part = source.part(0, of: 1)
+        for bytes in [[], Array(part.prefix(7)), Array(part.dropLast()), part.map { _ in 0 }] {
+            var table = CallTable(seed: 2)
+            let isMerged = bytes.withUnsafeBytes { table.merge($0) }
+            #expect(!isMerged)
+        }
+    }
+}

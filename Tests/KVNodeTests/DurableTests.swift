@@ -1,0 +1,169 @@
+import KVCore
+import KVDiskLog
+import KVWire
+import SimulatedDisk
+import Testing
+
+@testable import KVNode
+
+/// The answers of durable writes wait for the disks.
+@Suite struct DurableTests {
+    private let disk = SimulatedDisk(seed: 1)
+    private let server: Server
+
+    init() throws {
+        server = Server(shardCount: 1, durableLog: try disk.startLog())
+    }
+
+    private func set(_ id: UInt32, bytes: Int = 1) -> [UInt8] {
+        let request = SetRequest(key: [UInt8(id)], value: Array(repeating: 1, count: bytes))
+        return Server.frame(.set, id, request.encoded())
+    }
+
+    @Test func eachIsAnsweredOnceAndOnlyAfterTheFlush() {
+        let delete = Server.frame(.delete, 3, DeleteRequest(key: [1]).encoded())
+        #expect(server.exchange(set(1) + set(2) + delete + set(4)).isEmpty)
+        disk.setFaults { $0.failures = 1 }
+        server.node.flushLog()
+        #expect(server.exchange([]).isEmpty)
+        disk.setFaults { $0.failures = 0 }
+        server.node.flushLog()
+        let headers = server.exchange([]).map(\.header)
+        #expect(headers.map(\.requestID) == [1, 2, 3, 4] && headers.allSatisfy { $0.code == 0 })
+    }
+
+    @Test func aWriteThatNamesALowerLevelDoesNotWaitAndIsLoggedToo() throws {
+        let frames = DurabilityLevel.allCases.flatMap { level in
+            var request = SetRequest(key: [level.rawValue], value: [1])
+            request.durability = level
+            return Server.frame(.set, UInt32(level.rawValue), request.encoded())
+        }
+        let levels = { (bytes: [UInt8]) in
+            server.exchange(bytes).filter { $0.header.code == 0 }.map {
+                DurabilityLevel(rawValue: UInt8($0.header.requestID))
+            }
+        }
+        #expect(levels(frames) == [.logged, .memory])
+        server.node.flushLog()
+        #expect(levels([]) == [.ofServer, .durable])
+        disk.restart()
+        let recovery = try Recovery(disk: disk, identity: nil)
+        var count = 0
+        while recovery.loadNext({ _ in count += 1 }) {}
+        #expect(count == 4)
+    }
+
+    @Test func theNextStartLearnsHowManyRecordsThereAre() throws {
+        for id: UInt32 in 1...200 {
+            _ = server.exchange(set(id, bytes: 1000))
+            if id == 100 { _ = server.node.advanceCheckpoint() }
+            server.node.flushLog()
+        }
+        disk.restart()
+        let hint = try #require(try Recovery(disk: disk, identity: nil).hint(NodeNote.recordCounts))
+        #expect(NodeNote.numbers(hint) == [100])
+    }
+
+    @Test func aStalledDiskRefusesDurableWrites() {
+        server.node.log?.flush(now: server.now.earlier(by: 6000))
+        #expect(
+            server.exchange(set(1)).map { StatusCode(rawValue: UInt8($0.header.code & 0xFF)) } == [.resourceExhausted]
+        )
+        server.node.flushLog()
+        #expect(server.exchange(set(2)).isEmpty)
+    }
+
+    /// The third record makes the log drop the two before it, and is flushed itself.
+    @Test func aFlushedRecordDoesNotVouchForADroppedOne() {
+        #expect(server.exchange(set(1, bytes: 5000) + set(2, bytes: 5000) + set(3)).isEmpty)
+        server.node.flushLog()
+        let headers = server.exchange([]).map(\.header)
+        #expect(headers.count == 3 && headers.prefix(2).allSatisfy { $0.code == RPCError.notDurable.headerCode })
+    }
+
+    @Test func writesThatComeAfterAFlushWaitForTheNextOne() {
+        #expect(server.exchange(set(1)).isEmpty && server.exchange(set(2)).isEmpty)
+        server.node.flushLog()
+        #expect(server.exchange(set(3)).map(\.header.requestID) == [1, 2])
+        server.node.flushLog()
+        #expect(server.exchange([]).map(\.header.requestID) == [3])
+    }
+
+    @Test func writesDoNotWaitForEverForADiskThatFails() {
+        #expect(server.exchange(set(1)).isEmpty && server.exchange(set(2)).isEmpty)
+        disk.setFaults { $0.failures = 1 }
+        for _ in 0..<4 { server.node.flushLog() }
+        let headers = server.exchange([]).map(\.header)
+        #expect(headers.map(\.requestID) == [1, 2] && headers.allSatisfy { $0.code != 0 })
+    }
+
+    /// The disk may have dropped the tombstone that the key has, and still have the value before it.
+    @Test func aDeleteOfAKeyWithoutAValueGetsToTheDisk() throws {
+        _ = server.exchange(set(1))
+        server.node.flushLog()
+        server.run()
+        let large = [UInt8](repeating: 1, count: 5000)
+        _ = try server.call(DeleteRequest(key: [1], durability: .memory))
+        for key: UInt8 in 2...4 { _ = try server.call(SetRequest(key: [key], value: large, durability: .memory)) }
+        server.node.flushLog()
+        let delete = server.exchange(Server.frame(.delete, 9, DeleteRequest(key: [1]).encoded()))
+        server.node.flushLog()
+        #expect(delete.isEmpty && server.exchange([]).map(\.header.code) == [0])
+        disk.restart()
+        var kinds: [RecordKind] = []
+        let recovery = try Recovery(disk: disk, identity: nil)
+        while recovery.loadNext({ if $0.key.elementsEqual([1]) { kinds.append($0.kind) } }) {}
+        #expect(kinds == [.live, .deleted])
+    }
+
+    @Test func withoutALogADurableWriteIsNotExecuted() {
+        let server = Server(shardCount: 1)
+        for level in [DurabilityLevel.durable, .logged] {
+            let error = server.submit(SetRequest(key: [1], value: [1], durability: level)).error
+            #expect(error?.code == .failedPrecondition && server.record([1]) == nil)
+        }
+    }
+
+    @Test(arguments: 0..<3) func aWriteAndItsRepetitionWaitForEveryDisk(slow: Int) {
+        let replicas = Replicas(hasDisks: true)
+        let request = replicas.set([1], [1])
+        let write = replicas.n1.submit(request)
+        replicas.settle()
+        for (index, server) in replicas.all.enumerated() where index != slow { server.node.flushLog() }
+        var plain = replicas.set([2], [2])
+        plain.durability = .memory
+        let (repeated, other) = (replicas.n1.submit(request), replicas.n1.submit(plain))
+        replicas.settle()
+        #expect(write.isWaiting && repeated.isWaiting)
+        #expect(other.response != nil && replicas.n2.submit(GetRequest(key: [1])).response?.value == [1])
+        replicas.all[slow].node.flushLog()
+        replicas.settle()
+        #expect(write.response != nil && repeated.response != nil)
+    }
+
+    @Test func theDiskOfAnotherReplicaFails() {
+        let replicas = Replicas(hasDisks: true)
+        let write = replicas.n1.submit(replicas.set([1], [1]))
+        replicas.settle()
+        replicas.disks[2].setFaults { $0.failures = 1 }
+        for _ in 0..<4 { for server in replicas.all { server.node.flushLog() } }
+        replicas.settle()
+        #expect(write.error?.code == .unknown)
+    }
+
+    @Test func aNewPrimaryAsksForTheFlushesOfARepeatedCall() {
+        let replicas = Replicas(hasDisks: true)
+        let (n2, n3, request) = (replicas.n2, replicas.n3, replicas.set([1], [1]))
+        _ = replicas.n1.submit(request)
+        replicas.settle()
+        replicas.publish([n2, n3])
+        let repeated = n2.submit(request)
+        for server in [n2, n3] {
+            replicas.settle([n2, n3])
+            #expect(repeated.isWaiting)
+            server.node.flushLog()
+        }
+        replicas.settle([n2, n3])
+        #expect(repeated.response != nil)
+    }
+}

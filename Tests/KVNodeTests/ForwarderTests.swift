@@ -1,0 +1,129 @@
+import KVCore
+import KVWire
+import Testing
+
+@testable import KVNode
+
+/// A replica takes requests without a view to the primary. The tests play that primary where they need no real one.
+@Suite struct ForwarderTests {
+    private let replicas = Replicas()
+    private var n1: Server { replicas.n1 }
+    private var n2: Server { replicas.n2 }
+    private var n3: Server { replicas.n3 }
+
+    /// The only request that n2 sends next.
+    private func nextAttempt() throws -> (sent: World.Sent, set: SetRequest) {
+        replicas.pass(milliseconds: 10)
+        let sent = n2.world.takeSent()
+        try #require(sent.count == 1)
+        return (sent[0], try SetRequest(decoding: sent[0].payload))
+    }
+
+    private func tooOld(floor: UInt64) -> RPCError {
+        var error = RPCError(
+            .failedPrecondition,
+            "too old",
+            reason: .tooOld,
+            serverTimeMilliseconds: n1.world.wall.milliseconds
+        )
+        error.callFloorMilliseconds = floor
+        return error
+    }
+
+    @Test func requestsWithoutAViewAreForwardedAndOthersAreToldTheView() {
+        let write = n2.submit(SetRequest(key: [1], value: [1]))
+        replicas.settle()
+        n2.setLease(false)
+        let read = n2.submit(GetRequest(key: [1]))
+        replicas.settle()
+        #expect(write.response != nil && read.response?.value == [1])
+        let errors = [n2.submit(replicas.set([1], [2])).error, n2.submit(GetRequest(key: [1], view: 2)).error]
+        #expect(errors.allSatisfy { $0?.reason == .wrongView && $0?.view?.members.first?.node == "n1" })
+    }
+
+    @Test(arguments: [false, true]) func theSameCallGoesOnToTheNextPrimary(hasID: Bool) throws {
+        let call = hasID ? replicas.call() : .none
+        let write = n2.submit(SetRequest(key: [1], value: [1], call: call))
+        let first = try nextAttempt()
+        #expect(first.sent.node == "n1" && !first.set.call.isNone && (first.set.call == call) == hasID)
+        first.sent.complete(.failure(.connectionLost))
+        replicas.publish([n3, n2])
+        let second = try nextAttempt()
+        #expect(second.sent.node == "n3" && second.set == first.set)
+        second.sent.answer(MutationResponse())
+        #expect(write.response != nil)
+    }
+
+    @Test func aRefusalSpeaksOnlyOfItsOwnAttempt() throws {
+        let full = RPCError(.resourceExhausted, "full", reason: .memoryFull)
+        for (earlier, code) in [(RPCError.refused, StatusCode.resourceExhausted), (.connectionLost, .unknown)] {
+            let write = n2.submit(SetRequest(key: [1], value: [1]))
+            for error in [earlier, full] { try nextAttempt().sent.complete(.failure(error)) }
+            #expect(write.error?.code == code)
+        }
+    }
+
+    @Test func aCallThatIsTooOldBeginsAnewUnlessItIsInDoubt() throws {
+        let write = n2.submit(SetRequest(key: [1], value: [1]))
+        let first = try nextAttempt()
+        first.sent.complete(.failure(tooOld(floor: 5_000_000)))
+        let second = try nextAttempt()
+        #expect(second.set.call.began == 5_000_001 && second.set.call.firstOpen > first.set.call.number)
+        second.sent.complete(.failure(.connectionLost))
+        try nextAttempt().sent.complete(.failure(tooOld(floor: 6_000_000)))
+        #expect(write.error?.code == .unknown)
+    }
+
+    /// Only a caller that has named its call can repeat it.
+    @Test(arguments: [false, true], [false, true])
+    func atItsDeadlineTheCallerLearnsWhetherItIsInDoubt(hasID: Bool, isInDoubt: Bool) throws {
+        let write = n2.submit(SetRequest(key: [1], value: [1], call: hasID ? replicas.call() : .none))
+        try nextAttempt().sent.complete(.failure(isInDoubt ? .connectionLost : .refused))
+        replicas.pass(milliseconds: 5000)
+        #expect(write.error?.reason == (isInDoubt ? .indeterminate : .notReady))
+        #expect(write.error?.code == (isInDoubt && !hasID ? .unknown : .unavailable))
+        #expect(n2.world.takeSent().isEmpty)
+    }
+
+    @Test func nothingIsRepeatedForACallerThatHasLeft() throws {
+        _ = n2.submit(SetRequest(key: [1], value: [1]))
+        n2.handler.ended(connection: 1)
+        try nextAttempt().sent.complete(.failure(.refused))
+        replicas.pass(milliseconds: 10)
+        #expect(n2.world.takeSent().isEmpty)
+    }
+
+    @Test func aPrimaryThatLeavesRepeatsTheWritesThatItHasNamed() throws {
+        let absent = WriteCondition(isAbsent: true, version: .none)
+        let write = n1.submit(SetRequest(key: [1], value: [1], condition: absent))
+        replicas.deliver(from: n1, to: [n2])
+        replicas.publish([n2, n3])
+        n1.node.drop(1)
+        n1.node.publish(1, Publication(redirect: try #require(n2.node.directory.view(of: 1))))
+        replicas.settle()
+        #expect(write.response?.isConditionFailed == false && n3.record([1])?.version.view == 2)
+    }
+
+    /// A page token holds only at the server that gave it.
+    @Test func aForwardedScanGoesOnAtThePrimary() throws {
+        for key: UInt8 in 1...3 { replicas.store([key], [1]) }
+        n2.setLease(false)
+        let first = n2.route(GetShardContentsRequest(shard: 1, maxPageBytes: 1))
+        replicas.settle()
+        n2.setLease(true)
+        let token = try #require(first.response).nextPageToken
+        let second = n2.route(GetShardContentsRequest(shard: 1, pageToken: token, maxPageBytes: 1000))
+        replicas.settle()
+        #expect(first.response?.values.count == 1 && second.response?.values.count == 2)
+    }
+
+    @Test func largeRequestsThatWaitKeepOutOnlyLargeOnes() {
+        let replicas = Replicas(memoryLimitBytes: 8 << 20)
+        let large = SetRequest(key: [1], value: Array(repeating: 1, count: 400_000))
+        let writes = (0..<4).map { _ in replicas.n2.submit(large) }
+        #expect(writes.map { $0.error?.reason } == [nil, nil, nil, .overloaded])
+        #expect(replicas.n2.submit(SetRequest(key: [1], value: [1])).isWaiting)
+        replicas.settle()
+        #expect(replicas.n2.submit(large).isWaiting)
+    }
+}

@@ -1,0 +1,174 @@
+import KVCore
+import KVDiskLog
+import KVStorage
+import KVWire
+import SimulatedDisk
+import Synchronization
+
+@testable import KVNode
+
+/// The nodes n1, n2 and n3, whose views, leases and network are in the hands of a test. They begin as the members of
+/// all shards in view 2, with n1 as the primary.
+final class Replicas {
+    let n1: Server
+    let n2: Server
+    let n3: Server
+    let disks: [SimulatedDisk]
+    private(set) var view: UInt64 = 1
+    /// Requests between nodes that have arrived, and have no answer yet.
+    private var arrived: [(request: World.Sent, at: Server, id: UInt32)] = []
+    private var callNumber: UInt64 = 0
+
+    var all: [Server] { [n1, n2, n3] }
+
+    init(shardCount: Int = 1, memoryLimitBytes: Int = 0, hasDisks: Bool = false, members: Int = 3) {
+        let disks = hasDisks ? (1...3).map { SimulatedDisk(seed: $0) } : []
+        let servers = (0..<3).map { index in
+            Server(
+                name: "n\(index + 1)",
+                shardCount: shardCount,
+                memoryLimitBytes: memoryLimitBytes,
+                durableLog: hasDisks ? try! disks[index].startLog() : nil
+            )
+        }
+        (n1, n2, n3, self.disks) = (servers[0], servers[1], servers[2], disks)
+        for server in servers {
+            server.handler.peers.insert(1)
+            // The coordinator publishes once that it has no replicas, and then leaves them to the test.
+            server.node.replication.withLock { coordinator in
+                for shard in 1...shardCount { coordinator.publish(shard) }
+                coordinator.actions = []
+            }
+        }
+        publish(Array(servers.prefix(members)))
+        settle()
+    }
+
+    /// Puts a new view in force at its replicas. All members get a lease.
+    /// - Parameters:
+    ///   - members: the primary first.
+    ///   - isReady: the primary has the tails of the others.
+    func publish(
+        _ members: [Server],
+        joining: [Server] = [],
+        isReady: Bool = true,
+        isNew: Bool = true,
+        change: (inout Publication) -> Void = { _ in }
+    ) {
+        if isNew { view += 1 }
+        func names(_ servers: [Server]) -> [View.Member] {
+            servers.map { View.Member(node: $0.node.name, address: "127.0.0.1", port: 9000) }
+        }
+        for server in members + joining {
+            let (isMember, isFirst) = (members.contains { $0 === server }, members[0] === server)
+            for shard in 1...server.node.shardCount {
+                var publication = Publication(
+                    redirect: View(shard: shard, number: view, members: names(members), joining: names(joining))
+                )
+                publication.role = ReplicaRole(isMember: isMember, isPrimary: isFirst && isReady)
+                publication.view = view
+                publication.joined = server.node.directory.publication(of: shard)?.joined ?? view
+                publication.streamStart = 2
+                publication.isFirstMember = isFirst
+                publication.others = (members + joining).filter { $0 !== server }.map(\.node.name)
+                change(&publication)
+                if server.node.table.store(shard) == nil { server.node.host(shard, fromDisk: false) }
+                server.node.publish(shard, publication)
+                server.setLease(isMember, of: shard)
+            }
+        }
+    }
+
+    /// Carries the requests that wait at `source` to their recipients, and the answers back.
+    /// - Returns: whether there was anything to carry.
+    @discardableResult
+    func deliver(from source: Server, to targets: [Server]) -> Bool {
+        source.run()
+        let requests = source.world.takeSent(to: targets.map(\.node.name))
+        for request in requests {
+            let target = targets.first { $0.node.name == request.node }!
+            arrived.append((request, target, target.submit(request.method, request.payload)))
+        }
+        let count = arrived.count
+        arrived.removeAll { request, target, id in
+            guard let frame = target.answer(to: id) else { return false }
+            request.complete(.success(frame))
+            return true
+        }
+        source.run()
+        return !requests.isEmpty || arrived.count < count
+    }
+
+    /// Lets these nodes talk until they have nothing to say. That takes some milliseconds.
+    func settle(_ servers: [Server]? = nil) {
+        let servers = servers ?? all
+        for _ in 0..<4 {
+            while servers.map({ deliver(from: $0, to: servers) }).contains(true) {}
+            pass(milliseconds: 2)
+        }
+    }
+
+    /// Moves all clocks, and runs all timers.
+    func pass(milliseconds: UInt64) {
+        for server in all {
+            server.now += milliseconds
+            for timer in server.world.takeTimers() { timer() }
+        }
+    }
+
+    /// The id of the next call of a client that closes none.
+    func call() -> CallID {
+        callNumber += 1
+        return CallID(client: 7, number: callNumber, firstOpen: 1, began: n1.world.wall.milliseconds)
+    }
+
+    /// A new call, as a client that knows the view sends it.
+    func set(_ key: [UInt8], _ value: [UInt8], ttl: Int64 = 0) -> SetRequest {
+        SetRequest(key: key, value: value, ttlMilliseconds: ttl, view: view, call: call())
+    }
+
+    /// Writes through n1, and lets all replicas learn that it is committed.
+    func store(_ key: [UInt8], _ value: [UInt8], ttl: Int64 = 0) {
+        let write = n1.submit(set(key, value, ttl: ttl))
+        settle()
+        precondition(write.response != nil, "a write to a shard that is well succeeds")
+    }
+}
+
+extension Server {
+    /// Of shard 1.
+    var last: Version { node.withStream(1) { $0.last } }
+    var commit: Version { node.withStream(1) { $0.commit } }
+    var tailBytes: Int { node.withStream(1) { $0.tail.count } }
+    var witnessedCount: Int { node.withStream(1) { $0.witnessed.sets.count } }
+
+    func setLease(_ isHeld: Bool, of shard: Int = 1) {
+        node.table.gate(shard).pointee.readsUntil.store(isHeld ? .max : .zero, ordering: .relaxed)
+    }
+
+    /// What the table of shard 1 has, committed or not, and whatever the deadline.
+    func record(_ key: [UInt8]) -> (value: [UInt8]?, version: Version, deadline: UInt64)? {
+        key.withUnsafeBytes { key in
+            let hash = node.pool.hash(key)
+            return node.withStream(1) { stream in
+                stream.store?.stripe(hash).find(key, hash: hash).map {
+                    ($0.kind == .live ? Array($0.value) : nil, $0.version, $0.expiresAt)
+                }
+            }
+        }
+    }
+}
+
+extension SimulatedDisk {
+    /// A log that keeps 4 KiB in memory, and drops what is more.
+    func startLog() throws -> RecordLog {
+        var configuration = RecordLog.Configuration()
+        configuration.segmentBytes = 64 << 10
+        configuration.frameBytes = 512
+        configuration.maxBufferedBytes = 4 << 10
+        let identity = LogIdentity(cluster: "test", node: "n1")
+        let recovery = try Recovery(disk: self, identity: identity, configuration: configuration)
+        while recovery.loadNext({ _ in }) {}
+        return try recovery.start(now: World().now.milliseconds)
+    }
+}
