@@ -41,7 +41,8 @@ package struct SetRequest: MutationRequest, UnpackedMessage, Hashable {
 
     package var key: [UInt8]
     package var value: [UInt8]
-    /// Counts from the moment at which the primary executes the write; 0 = never expires. Servers refuse a negative one.
+    /// Counts from the moment at which the primary executes the write; 0 = never expires. Servers refuse a negative
+    /// one.
     package var ttlMilliseconds: Int64
     package var view: UInt64
     package var call: CallID

@@ -19,8 +19,8 @@ final class DifferenceCopy: Sendable {
     private let found: ShardStore
     /// The buckets that differ.
     private let buckets = Mutex(BucketSet(bits: []))
-    /// Gives the member's wall clock. The disk has its deadlines by the wall clock, and this node's may be wrong after a
-    /// start.
+    /// Gives the member's wall clock. The disk has its deadlines by the wall clock, and this node's may be wrong after
+    /// a start.
     private let clockOffset = ClockOffset()
 
     private var node: Node { copier.node }

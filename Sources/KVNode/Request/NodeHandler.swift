@@ -7,8 +7,8 @@ import Synchronization
 
 /// Answers the requests that one thread reads: Gets, Sets and Deletes in batches, all others in turns.
 ///
-/// A batch goes through the files beside this one: `+decode`, `+dispatch`, then `+read`, `+write` or `+store`, and at the
-/// end of the event loop's pass `+pass`. That way allocates nothing for a request.
+/// A batch goes through the files beside this one: `+decode`, `+dispatch`, then `+read`, `+write` or `+store`, and at
+/// the end of the event loop's pass `+pass`. That way allocates nothing for a request.
 package final class NodeHandler: RequestHandler {
     let node: Node
     let index: Int

@@ -41,7 +41,8 @@ struct HeldAnswers: ~Copyable {
 
     private struct Queue: ~Copyable {
         var bytes = ByteFIFO()
-        /// Of the writes that this loop names: how many it has named, how many of them are held, and the first of those.
+        /// Of the writes that this loop names: how many it has named, how many of them are held, and the first of
+        /// those.
         var namedCount: UInt64 = 0
         var heldNamedCount = 0
         var firstOpen: UInt64 = 0

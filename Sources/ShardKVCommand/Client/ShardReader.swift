@@ -35,8 +35,8 @@ struct ShardReader {
         }
     }
 
-    /// The members of the newest known view come first. While a shard moves, the map's nodes may not have it. Nodes that
-    /// did not answer lately come last.
+    /// The members of the newest known view come first. While a shard moves, the map's nodes may not have it. Nodes
+    /// that did not answer lately come last.
     private func nodes(of shard: Int) -> [String] {
         let wanted = map.members(of: shard)
         if wanted.isEmpty { return [] }
