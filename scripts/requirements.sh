@@ -3,7 +3,7 @@
 
 # All debug builds and their tests take these options: with others, SwiftPM would build everything anew.
 # shellcheck disable=SC2034
-debug_options=(--disable-index-store -Xswiftc -warnings-as-errors --explicit-target-dependency-import-check error)
+debug_options=(-debug-info-format none -Xswiftc -warnings-as-errors --explicit-target-dependency-import-check error)
 
 # step NAME says how long the step before took, and begins the next one. Without a name it only ends one.
 step() {
