@@ -117,7 +117,7 @@ extension ReplicationCoordinator {
     }
 
     /// A process that has just started may join, and become a member, before it has answered this node.
-    private func mayBeNew(_ other: ShardView.Replica, since learnedAt: UInt64) -> Bool {
+    private func mayBeNew(_ other: ShardView.Replica, since learnedAt: MonotonicTime) -> Bool {
         !isOver(other) && now < min(learnedAt, peers[peerIndex[other.node]!].askedAt) + times.silence
     }
 
