@@ -6,7 +6,7 @@ import Synchronization
 /// What a node reports to clients and operators. No rule of replication depends on it.
 final class NodeInfo: Sendable {
     /// What the server's process knows of the node, for its status.
-    struct Condition {
+    struct StatusInputs {
         var mapError = ""
         /// What an operator has to do about certificates and tokens.
         var securityProblems: [String] = []
@@ -19,7 +19,7 @@ final class NodeInfo: Sendable {
     /// Where the views are kept.
     let registry: String
     let startedAt: MonotonicTime
-    let condition = Mutex(Condition())
+    let statusInputs = Mutex(StatusInputs())
     private let meters = Mutex<[RequestMeter]>([])
     /// The map that a client got last, and its epoch.
     private let mapJSON = Mutex<(epoch: UInt64, text: [UInt8])>((0, []))
