@@ -1,8 +1,13 @@
-package import KVClient
 internal import KVCore
 internal import KVHistory
 package import KVSharding
 package import KVWire
+
+#if ABLATIONS
+    package import KVClient
+#else
+    internal import KVClient
+#endif
 
 /// The client that ships, over the simulated network.
 package final class LibraryClient: StoreClient {

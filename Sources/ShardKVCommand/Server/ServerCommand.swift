@@ -2,13 +2,18 @@ public import ArgumentParser
 import Glibc
 import KVCore
 import KVRegistry
-public import KVNode
 import KVEventLoop
 public import Logging
 import ServiceLifecycle
 import ShardKV
 import ShardKVServer
 import UnixSignals
+
+#if ABLATIONS
+    public import KVNode
+#else
+    import KVNode
+#endif
 
 struct ServerCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
