@@ -63,6 +63,8 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     private var offer: Offer?
     /// An attempt ended without a clear answer: the write may have happened.
     private var isInDoubt = false
+    /// The shard has refused the call as too old. The attempts under way decide whether a new call may take its place.
+    private var tooOld: RPCError?
     /// When the same primary is asked again, and how often that was put off.
     private var retryAt: UInt64 = 0
     private var retries = 0
@@ -99,8 +101,10 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     mutating func next(_ context: CallContext) -> CallStep<Request, WriteOutcome> {
         let shard = shard ?? context.route.shard
         self.shard = shard
+        if outcome == nil, let error = tooOld, isInDoubt || !mayHaveHappened { renew(after: error, context) }
         if let outcome { return .end(outcome) }
         if context.now >= deadline { return .end(.failure(failure(.noAnswer))) }
+        if tooOld != nil { return .wait(until: deadline) }
         if request.call.isNone { request.call = calls.begin(shard) }
         if replicates, let step = offerStep(context) { return step }
 
@@ -235,7 +239,11 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         failures.removeAll { $0.node == attempt.node }
         failures.append(CallFailure.Replica(node: attempt.node, error: error))
         if error.mayHaveExecuted || error.code == .unknown { isInDoubt = true }
-        if error.reason == .tooOld { return renew(after: error, context) }
+        if error.reason == .tooOld {
+            if let shard { calls.adjust(shard, to: error) }
+            tooOld = error
+            return
+        }
         guard error.isTransient || error.mayHaveExecuted || error.code == .unavailable, error.code != .unknown,
             !error.endsCall
         else {
@@ -258,7 +266,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
 
     /// The shard will never execute this call. If the refused attempt was its only copy, a new call takes its place.
     private mutating func renew(after error: RPCError, _ context: CallContext) {
-        if let shard { calls.adjust(shard, to: error) }
+        tooOld = nil
         #if ABLATIONS
             let isOnlyCopy = !mayHaveHappened || ablations.contains(.onlyCopy)
         #else

@@ -92,6 +92,16 @@ import Testing
         #expect(calls.map { $0.began > floor } == [false, true, true])
     }
 
+    @Test func aCallWhoseCopiesAreAllTooOldBeginsAnew() throws {
+        let cluster = try cluster()
+        cluster.network.forgetCalls(floor: cluster.world.wallMilliseconds + 10_000)
+        cluster.network.script("n1", .fail(RPCError(.unavailable, "refused", reason: .refused)), .serve)
+        for node in ["n2", "n3"] { cluster.network.script(node, .serveLate(200)) }
+        try cluster.set("v")
+        let calls = cluster.network.sets.dropFirst().map(\.call.number)
+        #expect(calls.count { $0 == 2 } >= 3 && calls.last == 3)
+    }
+
     /// The call is executed, its answer is lost, and the shard forgets it.
     private func forgottenWrite(_ cluster: TestCluster) -> Result<WriteOutcome, any Error> {
         cluster.network.script("n1", .serveAndCut, .serve)

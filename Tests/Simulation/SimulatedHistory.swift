@@ -129,17 +129,14 @@ package struct SimulatedHistory: Sendable {
         }
     }
 
-    /// Two Sets and a Get of every key by every client. The first Set goes to the primary alone, and so learns the
-    /// shard's clock and floor: a replicated Set that is too old ends in doubt.
+    /// A Set and a Get of every key by every client.
     private func probe(_ cluster: SimulatedCluster, _ load: SimulatedLoad, _ clients: [any StoreClient]) -> [String] {
         let before = load.counts
         for client in clients {
             for number in 0..<scenario.load.contents.keyCount {
                 let key = Array("k\(number)".utf8)
                 let name = "\(client.name).probe"
-                load.write(client, name, key, wantsVersion: true) {
-                    load.write(client, name, key) { load.read(client, name, key) { _ in } }
-                }
+                load.write(client, name, key) { load.read(client, name, key) { _ in } }
             }
         }
         _ = cluster.run(atMost: 10_000) { load.underWay == 0 }

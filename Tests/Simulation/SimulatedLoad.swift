@@ -115,12 +115,11 @@ final class SimulatedLoad {
         _ life: Int = 0,
         _ condition: WriteCondition = .none,
         _ expected: Operation.Condition = .none,
-        wantsVersion: Bool = false,
         _ done: @escaping () -> Void
     ) {
         lastValue += 1
         let value = isDelete ? [] : scenario.load.contents.value("v\(lastValue)", &random)
-        let mayReplicate = client.replicatesSets && !wantsVersion && !isDelete && condition.isNone && random.chance(0.9)
+        let mayReplicate = client.replicatesSets && !isDelete && condition.isNone && random.chance(0.9)
         let request = SetRequest(
             key: key,
             value: value,
