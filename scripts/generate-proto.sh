@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Remakes the C sources of the files in proto/ with protoc-c, and the description for gRPC clients that have no stubs.
 #
-#   scripts/generate-proto.sh           writes Sources/CKeyValueProto/, Sources/CGRPCProto/ and Sources/KVGRPC/Resources/
+#   scripts/generate-proto.sh           writes Sources/CKeyValueProto, Sources/CGRPCProto and Sources/KVGRPC/Resources
 #   scripts/generate-proto.sh --check   changes nothing; fails if what is committed differs
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh

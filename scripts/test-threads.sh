@@ -4,8 +4,8 @@
 #
 #   scripts/test-threads.sh [--seconds N] [--result FILE]
 #
-# Each of the four rounds of load takes N seconds (default: 5). Exits 1 if the sanitizer reports anything, a server ends,
-# an answer is wrong, or a kind of load never succeeds. The result can stay in docs/results.
+# Each of the four rounds of load takes N seconds (default: 5). Exits 1 if the sanitizer reports anything, a server
+# ends, an answer is wrong, or a kind of load never succeeds. The result can stay in docs/results.
 #
 # SHARDKV_BINARY=PROGRAM is the client; without it the sanitizer's build is the client too, which is slower.
 set -euo pipefail

@@ -10,11 +10,11 @@ import KVCore
 struct LoadShedder {
     /// A request that has waited this long is late.
     static let targetMilliseconds: UInt64 = 10
-    /// There is a standing queue when requests have been late for this long, without a pause of this length.
+    /// The loop is overloaded when requests have been late for this long, without a pause of this length.
     static let intervalMilliseconds: UInt64 = 100
     private static let timeoutFactor: UInt64 = 4
 
-    /// The longest wait in a standing queue. 0 = nothing is shed.
+    /// The longest wait while the loop is overloaded. 0 = nothing is shed.
     let maxWaitMilliseconds: UInt64
     private var lateSince = BusyTime.zero
     private var lateAt = BusyTime.zero

@@ -106,7 +106,7 @@ import Testing
         #expect(cluster.losses.isEmpty == !isRuleOff)
     }
 
-    /// R6: n1 learns that it has handed over from a later view than that in which n2 asks it.
+    /// S7: n1 learns that it has handed over from a later view than that in which n2 asks it.
     @Test func aPrimaryThatMissesAViewStillLeaves() throws {
         let (cluster, _) = try makeCluster([["n1"]])
         for owners in [["n1", "n2"], ["n1", "n2", "n3"]] {

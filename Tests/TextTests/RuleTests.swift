@@ -10,7 +10,7 @@ struct RuleTests {
         #expect(rules.count >= 22)
         var citations = 0
         for (path, text) in texts {
-            for citation in try Repository.matches(of: #"\b([RS]\d+)\b"#, in: text) {
+            for citation in try Repository.matches(of: #"\b((?-i:[RS])\d+)\b"#, in: text) {
                 citations += 1
                 #expect(rules.contains(citation), "\(path) cites \(citation)")
             }
