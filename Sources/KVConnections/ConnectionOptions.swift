@@ -21,7 +21,7 @@ package struct ConnectionOptions: Sendable {
     /// leaves.
     /// - Returns: what has to be sent first, if anything.
     package var welcome: @Sendable (_ node: String, Hello) throws(RPCError) -> Introduction? = { _, _ in nil }
-    /// Called on an event loop for each HELLO that was welcome.
+    /// Called on an event loop for each accepted HELLO.
     package var onHello: @Sendable (_ node: String, Hello) -> Void = { _, _ in }
     /// Called on an event loop after each batch of answers, with the load that the last one told (0…65535); the seam
     /// for load-aware balancing.
@@ -36,7 +36,7 @@ package struct TLSOptions: Sendable {
     package enum ServerName: Sendable, Hashable {
         /// The host name or IP address that is connected to.
         case address
-        /// The node's name in the shard map: so a server knows another one.
+        /// The node's name in the shard map. Servers identify each other by it.
         case node
         case fixed(String)
     }

@@ -115,7 +115,7 @@ extension NodeConnection {
         for call in waiting { call.completion(.reply(reply)) }
     }
 
-    /// If the server does not know the token it says so to each request, in answers that their callers see.
+    /// If the server does not know the token, it answers each request with an error that the caller sees.
     private func authenticate(_ token: AccessToken, _ state: inout State) {
         sendFirst(AuthenticateRequest(token: token.text), &state, .handler { _ in })
     }
@@ -131,7 +131,7 @@ extension NodeConnection {
         sendFirst(introduction.request, &state, completion)
     }
 
-    /// Before any other request: the server refuses them without.
+    /// Sends a request before all others. The server refuses other requests until it has this one.
     private func sendFirst<Request: RequestMessage>(
         _ request: Request,
         _ state: inout State,

@@ -28,8 +28,8 @@ final class NodeConnection: Sendable {
 
     /// Is told a call's outcome once, on any thread, with no lock held.
     enum Completion: Sendable {
-        /// The task that waits. Unchecked, which saves the two objects of a checked one: the thread that ends a call
-        /// takes it out of the table first, so it is one only.
+        /// The waiting task. The continuation is unchecked, which saves two objects. It is resumed only once, because
+        /// the thread that ends a call first removes it from the table.
         case task(UnsafeContinuation<Outcome, Never>)
         case handler(@Sendable (Outcome) -> Void)
         /// The task went on.

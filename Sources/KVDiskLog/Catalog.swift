@@ -10,7 +10,7 @@ struct Catalog: Sendable {
     var manifest: Manifest {
         didSet { isCommitted = false }
     }
-    /// Files that do not count any more. They go in this order.
+    /// Obsolete files, in the order of their deletion.
     private(set) var dropped: [String]
     /// Reused log files come first, and the log takes those, because a flush is faster if it allocates no block.
     private(set) var spares: [String]
@@ -24,7 +24,7 @@ struct Catalog: Sendable {
     /// Why the disk had no room for another file, the last time; nil = it had.
     private(set) var fullness: DiskError?
 
-    /// With so many spare files, an old file of the log is deleted and not used again.
+    /// With this many spare files, an old log file is deleted and not reused.
     private static let maxSpares = 4
 
     /// - Parameter names: all files of the directory.
@@ -47,9 +47,9 @@ struct Catalog: Sendable {
 
     private var hasReserve: Bool { spares.count >= reservedSegments || ablations.contains(.reserve) }
 
-    // MARK: Files that count
+    // MARK: Valid files
 
-    /// One that somebody has removed.
+    /// A file that the manifest names but the directory lacks.
     var missingFile: String? {
         guard let names = try? Set(disk.names()) else { return nil }
         return manifest.files.lazy.map(\.name).first { !names.contains($0) }
@@ -73,7 +73,7 @@ struct Catalog: Sendable {
         try? makeManifestRoom()
     }
 
-    /// For the next ones, so that they can be written on a full disk too.
+    /// Reserves space for the next manifests, so that they can be written on a full disk too.
     private mutating func makeManifestRoom() throws(DiskError) {
         let room = (manifest.text.utf8.count / 4096 + 2) * 4096
         for name in Manifest.names { _ = try disk.open(name + ".new", room: room) }
@@ -170,7 +170,7 @@ struct Catalog: Sendable {
         return nextNumber
     }
 
-    // MARK: Files that do not count any more
+    // MARK: Obsolete files
 
     mutating func drop(_ names: [String]) { dropped += names }
 
@@ -209,7 +209,7 @@ struct Catalog: Sendable {
     private mutating func recycle(_ name: String, at place: Int) throws(DiskError) {
         let spare = "spare-\(takeNumber())"
         do {
-            // Its end may have been cut off, or it had a very large record.
+            // The file may have been truncated, or may have grown for a very large record.
             try disk.open(name, room: segmentBytes).truncate(to: segmentBytes)
             try disk.rename(name, to: spare)
             spares.insert(spare, at: place)

@@ -67,7 +67,7 @@ package final class Checkpoint: Sendable {
         try log.install(sealed, from: start)
     }
 
-    /// Gives up: its files go.
+    /// Abandons the checkpoint. Its files will be deleted.
     package func cancel() {
         let names = files.withLock { files in
             Self.seal(&files)

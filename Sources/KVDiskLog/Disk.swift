@@ -60,7 +60,7 @@ extension DiskFile {
 package struct DiskError: Error, Hashable, CustomStringConvertible {
     /// What was tried, with the file's name: `write log-7`.
     package var action: String
-    /// The system's words for the reason.
+    /// The system's error message.
     package var reason: String
     /// There is no room, or a limit is reached. Otherwise the disk fails.
     package var isFull: Bool

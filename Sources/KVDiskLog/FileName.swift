@@ -1,11 +1,11 @@
 /// A file's name in a data directory: `log-12`.
 struct FileName {
-    /// Nil = a spare one.
+    /// Nil = a spare file.
     var kind: SegmentKind?
     var number: UInt64
     var name: String
 
-    /// Nil = it is not the log's.
+    /// Returns nil if the name is not that of a log, checkpoint or spare file.
     init?(_ name: String) {
         let parts = name.split(separator: "-", omittingEmptySubsequences: false)
         guard parts.count == 2, let number = UInt64(parts[1]), name == "\(parts[0])-\(number)" else { return nil }

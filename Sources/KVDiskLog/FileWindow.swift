@@ -4,7 +4,7 @@ struct FileWindow: ~Copyable {
     /// The size of the file, in bytes.
     let size: Int
     private var buffer: UnsafeMutableRawBufferPointer
-    /// What of the file is in the buffer.
+    /// The part of the file that is in the buffer.
     private var present = 0..<0
 
     private static let usualBytes = 1 << 20

@@ -9,7 +9,7 @@ struct LogWriter: Sendable {
     private(set) var segment: Segment?
     /// Taken from the appenders, and not on the disk yet.
     private var pending: [Frame] = []
-    /// The losses that the manifest tells of.
+    /// The number of losses that the manifest already accounts for.
     private var recordedLosses = 0
     /// Why the last flush failed; nil = it succeeded.
     private var failure: DiskError?
@@ -95,7 +95,7 @@ struct LogWriter: Sendable {
         recordedLosses = losses
     }
 
-    /// Returns whether there were any.
+    /// Returns whether it dropped any frame.
     private mutating func drop(where isDropped: (Frame) -> Bool) -> Bool {
         let lost = pending.filter(isDropped)
         pending.removeAll(where: isDropped)
@@ -139,7 +139,7 @@ struct LogWriter: Sendable {
         segment = nil
     }
 
-    /// Ends the log in order.
+    /// Closes the log cleanly.
     mutating func close(_ appenders: [LogAppender]) throws(DiskError) {
         try flush(appenders)
         segment?.giveBackRoom()
@@ -170,11 +170,11 @@ struct LogWriter: Sendable {
             .reduce(0) { $0 + ($1.end ?? segment?.end ?? $1.start) - $1.start }
     }
 
-    /// One step of what has time. Returns whether there is more to do.
+    /// Does one step of background work. Returns whether there is more to do.
     mutating func tidy() -> Bool {
         defer { publishRoom() }
         if catalog.manifest.isComplete, let name = catalog.missingFile {
-            // It may be the open one.
+            // The missing file may be the open segment.
             closeSegment()
             catalog.manifest.isComplete = false
             reasonForLosses = "its file \(name) was removed"

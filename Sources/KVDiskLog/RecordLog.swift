@@ -37,7 +37,7 @@ package final class RecordLog: Sendable {
     private let notes: LogNotes
     private let appenders = Mutex<[LogAppender]>([])
     private let writer: Mutex<LogWriter>
-    /// As the writer left it, for those who must not wait for the disk.
+    /// The state that the writer last published, for threads that must not wait for the disk.
     private let lastState: Mutex<LogState>
     private let lastLogBytes = Atomic(0)
     private let knownLosses = Atomic(0)

@@ -134,7 +134,7 @@ package final class Recovery: Sendable {
             for (index, outcome) in state.outcomes.enumerated() {
                 guard let outcome else { continue }
                 if manifest.files[index].end == nil {
-                    // What a power cut tore, and room that nobody needs any more.
+                    // Remove writes that a power cut tore, and release unused space.
                     try? disk.open(manifest.files[index].name, room: 0).truncate(to: outcome.end)
                 }
                 manifest.files[index].end = outcome.end

@@ -1,7 +1,7 @@
 import CLinux
 import KVCore
 
-/// Reads the records of a segment, and tells a torn end from damage.
+/// Reads the records of a segment, and distinguishes a torn end from damage.
 struct SegmentReader: ~Copyable {
     struct Outcome {
         var records = 0
@@ -32,7 +32,7 @@ struct SegmentReader: ~Copyable {
         window.bytes(at: 0, count: SegmentHeader.size).flatMap { SegmentHeader($0) }
     }
 
-    /// Those of its first frame.
+    /// The notes of the segment's first frame.
     mutating func firstNotes() -> [String: LogNotes.Note] {
         var outcome = Outcome()
         _ = readFrame(&outcome) { _ in }
@@ -41,7 +41,7 @@ struct SegmentReader: ~Copyable {
 
     mutating func read(_ body: (LogRecord) -> Void) -> Outcome {
         var outcome = Outcome()
-        // Up to where all was on the disk; found out at the first bad frame.
+        // The end of the flushed data. If it is unknown, it is determined at the first bad frame.
         var flushedEnd = entry.end
         while outcome.end < entry.end ?? window.size {
             if readFrame(&outcome, body) { continue }
@@ -102,7 +102,7 @@ struct SegmentReader: ~Copyable {
         return nil
     }
 
-    /// What frames from here on say of how much was on the disk when they were written.
+    /// The greatest flushed position that a frame from `position` on has recorded.
     private mutating func greatestFlushedMark(from position: Int) -> Int {
         var greatest = 0
         var position = position

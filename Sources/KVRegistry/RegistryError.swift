@@ -23,7 +23,7 @@ package struct RegistryError: Error, Sendable, Hashable, CustomStringConvertible
         self.isInDoubt = isInDoubt
     }
 
-    /// The same call may succeed later, though nobody does anything.
+    /// The same call may succeed later without any action by the operator.
     package var isRetryable: Bool { reason == .unavailable }
 
     /// What to do about a registry that has lost writes.

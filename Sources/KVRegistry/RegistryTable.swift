@@ -1,11 +1,11 @@
 /// The rules of the registry without I/O: the directory follows them, and so does the registry of simulated clusters.
 package struct RegistryTable: Sendable {
-    /// That of the last write; 0 before the first.
+    /// The revision of the last write; 0 before the first.
     package private(set) var revision: UInt64 = 0
 
     private var entries: [String: RegistryEntry] = [:]
-    /// Each key at the place of its last write, by ascending revision. Places of earlier writes stay until they are
-    /// the most.
+    /// Each key at the position of its last write, by ascending revision. Positions of earlier writes stay until they
+    /// are the majority.
     private var order: [(revision: UInt64, key: String)] = []
 
     package init() {}

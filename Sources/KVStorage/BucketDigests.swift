@@ -29,7 +29,7 @@ struct BucketDigests {
         unsafe UnsafeMutablePointer(bitPattern: UInt(bits & (1 << 56 - 1))).unsafelyUnwrapped
     }
 
-    /// The words as they are, each at its own moment.
+    /// The current words. Each word is read at a different moment.
     func read() -> [UInt64] {
         [UInt64](unsafeUninitializedCapacity: layout.bucketCount) { copy, count in
             count = layout.bucketCount

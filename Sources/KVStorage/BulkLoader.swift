@@ -7,21 +7,21 @@ package import KVCore
 /// A record first waits in the bin of its stripe. A full bin is merged at once, so its records meet one table while
 /// that is in the cache. They also lie side by side in memory afterwards, which makes the table cheaper to grow.
 package struct BulkLoader: ~Copyable {
-    /// In a bin, before the key and the value.
+    /// The header that precedes the key and the value in a bin.
     private struct Header {
         let entry: StoredRecordHeader
         let stripe: Stripe
         let hash: UInt64
         let fingerprint: UInt64
 
-        /// With key and value, and padding.
+        /// The size including key, value and padding.
         var bytes: Int { MemoryLayout<Self>.stride + (entry.keyCount + Int(entry.valueCount) + 7) & ~7 }
     }
 
     private let stores: [ShardStore]
     private let keyHash: KeyHash
     private let now: UInt64
-    /// Only what is used of it costs memory. Nil = the system has none, and no record waits.
+    /// Only the used part costs memory. Nil = the allocation failed, and records are merged at once.
     private let bins = Pages.map(bytes: Pages.roundedUp(binCount * binBytes))
     private var usedBytes = [Int](repeating: 0, count: binCount)
     /// False = the system had no memory for a record.
@@ -30,9 +30,9 @@ package struct BulkLoader: ~Copyable {
     private static let binCount = 256
     /// Bins fill evenly. A multiple of the page size would put their ends into the same sets of the cache.
     private static let binBytes = 192 << 10 + 320
-    /// To copy a larger record costs more than its cache misses.
+    /// Copying a larger record costs more than its cache misses.
     private static let maxRecordBytes = 512
-    /// The cache misses of so many records overlap.
+    /// The number of records whose cache misses overlap.
     private static let prefetchCount = 32
     /// How far ahead a bin is loaded while it is emptied.
     private static let aheadBytes = 4096

@@ -2,9 +2,9 @@
 ///
 /// Units are 16 bits wide and `add` has no branches. So a loop over slots is vectorized, and has no mispredictions.
 struct EarliestTime {
-    /// The first of the units that are past, and not those of a time to come.
+    /// The oldest unit that counts as past and not as future.
     private let firstUnit: UInt64
-    /// From the first unit on.
+    /// The earliest time, in units since `firstUnit`.
     private var units = UInt16.max
 
     init(now: UInt64) { firstUnit = SlotTime.unit(of: now) &- UInt64(SlotTime.pastUnits - 1) }
@@ -31,7 +31,7 @@ struct EarliestTime {
         return min(firstUnit &+ UInt64(units), UInt64.max >> SlotTime.unitShift) << SlotTime.unitShift
     }
 
-    /// The greatest number if the time is of another kind.
+    /// The time in units since `firstUnit`, or `UInt16.max` if the time is of another kind.
     @inline(__always)
     private func units(of time: SlotTime, kindBit: UInt16) -> UInt16 {
         (time.bits &- UInt16(truncatingIfNeeded: firstUnit)) & (SlotTime.unitCount - 1) | (kindBit &- 1)
@@ -42,7 +42,7 @@ struct EarliestTime {
 struct EarliestTimes {
     private(set) var deadline: EarliestTime
     private(set) var birth: EarliestTime
-    /// 0 = tombstones have to stay, and nobody looks at them.
+    /// 0 = tombstones must stay, so their births are ignored.
     private let birthMask: UInt16
 
     init(now: UInt64, dropBefore: UInt64) {

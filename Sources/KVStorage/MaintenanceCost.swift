@@ -2,11 +2,11 @@
 enum MaintenanceCost {
     /// Finding a segment and looking at its header.
     static let segment = 150
-    /// A look at a slot alone.
+    /// Reading a slot without its record.
     static let slot = 2
-    /// A look at the digest of a bucket.
+    /// Reading the digest of a bucket.
     static let bucket = 2
-    /// A look at a record.
+    /// Reading a record.
     static let record = 60
     /// Freeing a record with all others of its segment.
     static let free = 120

@@ -1,6 +1,6 @@
 public import KVCore
 
-/// A borrowed look at a record: valid while its stripe is locked and not written to.
+/// A borrowed view of a record. It is valid while its stripe is locked and not written to.
 public struct RecordView {
     /// The record's own copy of the key.
     public let key: UnsafeRawBufferPointer
@@ -10,7 +10,7 @@ public struct RecordView {
     public let version: Version
     /// The deadline in milliseconds, by the clock of `merge` and `sweep`; 0 = never, and for tombstones.
     public let expiresAt: UInt64
-    /// Live as long as no write has said otherwise, deadline or not.
+    /// The record is live until a write replaces it, even after its deadline.
     public let kind: RecordKind
 
     @inlinable
@@ -29,7 +29,7 @@ public struct RecordView {
     }
 }
 
-/// What became of a record that was merged into a table.
+/// The result of merging a record into a table.
 public enum MergeOutcome: Equatable, Sendable {
     /// It is in place now.
     case stored

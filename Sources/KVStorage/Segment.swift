@@ -139,6 +139,6 @@ struct Segment {
     /// 1,024 slots. Larger segments split, so that a single insert never moves more entries than this one holds.
     static let largestSizeCode = 14
     static var largestCount: Int { maxCount(capacity: SegmentReference.capacity(sizeCode: largestSizeCode)) }
-    /// How many slots ahead entries are asked for.
+    /// The prefetch distance, in slots.
     static let prefetchDistance = 10
 }

@@ -6,7 +6,7 @@ struct SegmentSweep {
     let now: UInt64
     /// Tombstones born before this are dropped.
     let dropBefore: UInt64
-    /// And only those of this version or a lesser one.
+    /// Only tombstones up to this version are dropped.
     let removable: Version
     /// See `ShardStore.sweep`.
     let maxExpiryLagMilliseconds: UInt64
@@ -19,7 +19,7 @@ struct SegmentSweep {
     /// The greatest version of the tombstones that were dropped.
     var horizon = Version.none
 
-    /// So many slots are looked at before the records of those that are due.
+    /// The number of slots that the sweep checks before it reads their due records.
     private static let blockSlots = 32
     /// Tombstones may wait this many times longer, because they take little memory. So deadlines mostly decide when a
     /// segment is swept.
@@ -47,8 +47,8 @@ struct SegmentSweep {
     /// Sweeps the records from `hash` on of the segment that it belongs to, and returns the last hash up to which all
     /// are done: in the middle of the segment, if the budget is spent. The stripe is locked.
     ///
-    /// While a segment is swept in part, its header knows the times of the part that was looked at. Nobody asks it
-    /// before the sweep, which goes on where it ended, has looked at the rest.
+    /// During a partial sweep, the segment's header has only the times of the swept part. No code reads these times
+    /// before the sweep has continued and finished the segment.
     private mutating func run(_ stripe: Stripe, from hash: UInt64) -> UInt64 {
         let reference = stripe.reference(hash)
         let last = reference.lastHash(hash)
@@ -88,7 +88,7 @@ struct SegmentSweep {
         return position.waitingCount % Self.sampleInterval == 0
     }
 
-    /// Looks at one record that is due at least, and returns the first slot that it did not look at.
+    /// Processes at least one due record, if there is any, and returns the first slot that it did not check.
     private mutating func sweep(_ segment: Segment, _ stripe: Stripe, from start: Int) -> Int {
         var index = start
         repeat {
@@ -98,7 +98,7 @@ struct SegmentSweep {
                 let found = index + due.trailingZeroBitCount
                 due &= due - 1
                 if remove(found, segment, stripe) {
-                    // Others may have moved back by one: look again.
+                    // Other records may have moved back by one slot, so check again.
                     due = findDue(segment, found, end) << UInt64(found - index)
                 } else if isOver, due != 0 {
                     return found + 1
@@ -109,8 +109,9 @@ struct SegmentSweep {
         return index
     }
 
-    /// Finds the slots from `start` to `end` whose records may be due, as bits, and begins to load these: together, so
-    /// that their addresses are translated side by side. Tells the segment's header when the others will be.
+    /// Returns a bit mask of the slots from `start` to `end` whose records may be due. It prefetches these records
+    /// together, so that their address translations overlap. It stores in the segment's header when the other records
+    /// will be due.
     private mutating func findDue(_ segment: Segment, _ start: Int, _ end: Int) -> UInt64 {
         result.cost += (end - start) * MaintenanceCost.slot
         let due = position.looksAtAll ? findAll(segment, start, end) : findByTime(segment, start, end)

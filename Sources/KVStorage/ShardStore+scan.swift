@@ -77,7 +77,7 @@ struct ScanPage: ~Copyable {
             while index < segment.capacity, !segment.slots[index].isEmpty {
                 segment.prefetchEntry(at: index + Segment.prefetchDistance)
                 let candidate = candidate(segment.slots[index], keyHash)
-                // Records from the segment's end may have wrapped around to its first slots: their turn is last.
+                // Records from the segment's end may have wrapped around to its first slots. They are visited last.
                 if candidate.hash >= position, reference.home(candidate.hash) <= index { append(candidate) }
                 index += 1
             }

@@ -40,6 +40,6 @@ struct SizeClass {
 
     private static let firstEighth = 13
     private static let firstSixteenth = 37
-    /// Above 4 KiB.
+    /// The first class above 4 KiB.
     static let firstLarge = 69
 }

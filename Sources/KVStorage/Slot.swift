@@ -1,5 +1,5 @@
-/// A slot of a segment, in 8 bytes: empty (0), or where a record is, with a part of its hash, which spares most looks
-/// at records of other keys, and its time, which spares a sweep most looks.
+/// A slot of a segment, in 8 bytes: empty (0), or a record's address with a part of its hash and its time. The hash
+/// avoids most reads of other keys' records. The time avoids most reads of records in a sweep.
 ///
 ///     bits 63…56 tag | 55…44 time | 43…0 address / 8
 @usableFromInline

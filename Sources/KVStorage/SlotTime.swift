@@ -9,9 +9,9 @@ struct SlotTime: Equatable, Sendable {
     @usableFromInline let bits: UInt16
 
     static let none = SlotTime(bits: 0)
-    /// How many units are told apart.
+    /// The number of distinct units.
     static let unitCount: UInt16 = 1024
-    /// Times up to 17 minutes ago are told from those to come.
+    /// Times up to 17 minutes ago can be distinguished from future times.
     static let pastUnits: UInt16 = 128
     static let unitShift: UInt64 = 13
 

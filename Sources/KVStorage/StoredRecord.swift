@@ -77,7 +77,7 @@ struct StoredRecord {
         return memcmp(bytes, keyAddress, key.count) == 0
     }
 
-    /// When a tombstone came to be, by which its retention counts.
+    /// The time at which a tombstone was stored. Its retention starts then.
     var birth: UInt64 { header.pointee.deadline }
 
     @inlinable @inline(__always)

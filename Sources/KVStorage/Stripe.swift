@@ -9,7 +9,7 @@ struct StripeState: ~Copyable {
     @usableFromInline var directoryDepth: UInt32 = 0
     @usableFromInline var directory: UnsafeMutablePointer<SegmentReference>
     let allocator: Allocator
-    /// The store's, which all its stripes share.
+    /// The store's digests, which all its stripes share.
     let digests: BucketDigests
     @usableFromInline var liveCount: Int32 = 0
     var tombstoneCount: Int32 = 0
@@ -38,7 +38,7 @@ public struct Stripe {
     @inlinable
     public func lock() { state.pointee.lock.lock() }
 
-    /// Ends what `lock` began.
+    /// Releases the lock.
     @inlinable
     public func unlock() { state.pointee.lock.unlock() }
 
@@ -112,7 +112,7 @@ public struct Stripe {
 
     @inlinable
     func directoryIndex(_ hash: UInt64) -> Int {
-        // In two steps, because a shift by 64 is none.
+        // Shift in two steps, because a masking shift by 64 does nothing.
         Int((hash >> 1) &>> (63 &- UInt64(state.pointee.directoryDepth)))
     }
 

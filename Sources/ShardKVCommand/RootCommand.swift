@@ -40,7 +40,7 @@ struct RootCommand: AsyncParsableCommand {
 
     static func main() async {
         StandardStream.fillClosed()
-        // Writing fails instead, and is told apart from other failures.
+        // A write to a closed pipe then returns an error, which is handled separately from other errors.
         signal(SIGPIPE, SIG_IGN)
         let words = RawArgument.words
         do {
@@ -62,11 +62,11 @@ struct RootCommand: AsyncParsableCommand {
         }
     }
 
-    /// Also the end of a request for help.
+    /// Ends the process after an error, or after a request for help.
     private static func end(with error: any Error, _ words: [String]) -> Never {
         switch exitCode(for: error) {
         case .failure:
-            // None of the argument parser's: 1 would say "not found".
+            // The error is not from the argument parser. Exit with 2, because 1 means "not found".
             StandardStream.note(CommandFailure("\(error)").line)
             Glibc.exit(2)
         case .validationFailure:

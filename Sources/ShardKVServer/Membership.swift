@@ -14,7 +14,7 @@ package struct Membership: Sendable {
         map: ShardMap?,
         node: String
     ) async throws(RegistryError) -> Membership {
-        // Exact as a number of JSON everywhere.
+        // Numbers below 2^53 are exact in every JSON implementation.
         let process = UInt64.random(in: 1..<1 << 53)
         do throws(RegistryError) {
             let registry: any Registry
@@ -55,7 +55,7 @@ package struct Membership: Sendable {
         }
     }
 
-    /// Tells all where the node is, and which process speaks for it from now on.
+    /// Publishes the node's address, and the process that serves as the node from now on.
     /// - Returns: the node's incarnation.
     func register(at address: NodeAddress, disk: NodeRegistration.Disk?) async throws(RegistryError) -> UInt64 {
         let key = "node/\(node)"

@@ -2,7 +2,7 @@ import Glibc
 import KVSharding
 
 extension NodeAddress {
-    /// The address belongs to this machine, or nobody can tell: a socket can be bound to it.
+    /// Whether a socket can be bound to the address: it belongs to this machine, or that cannot be determined.
     var isLocal: Bool {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)

@@ -21,7 +21,7 @@ final class SecurityFollower: Sendable {
 
     private struct State {
         var rules: FollowedRules?
-        /// Why a changed file is refused, by what it is.
+        /// Why a changed file is refused, by the kind of file.
         var faults: [String: String] = [:]
         /// The problems that the last call found.
         var problems: [String] = []
@@ -44,7 +44,7 @@ final class SecurityFollower: Sendable {
     /// Looks at the files, and logs what is new; to be called once a second.
     /// - Returns: what an operator has to do.
     func refresh(_ neighbours: Neighbours) -> [String] {
-        // The same files: their faults are told once.
+        // These credentials use the same files, so their errors are reported only once.
         _ = security.peerCredentials?.refresh(host: neighbours.host)
         return state.withLock { state in
             switch security.credentials?.refresh(host: neighbours.host) ?? .none {

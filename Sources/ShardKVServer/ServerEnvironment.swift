@@ -27,7 +27,7 @@ final class ServerEnvironment: NodeEnvironment {
         self.eventLoopGroup = eventLoopGroup
         self.registry = registry
         var dialing = Dialer.Options()
-        // A connection that died without a word is replaced before its node counts as silent for long.
+        // A connection that failed silently is replaced before its node counts as silent for long.
         dialing.silenceMilliseconds = times.silence * 4 / 5
         dialing.credentials = options.tls?.credentials
         dialing.welcome = { node, hello throws(RPCError) in

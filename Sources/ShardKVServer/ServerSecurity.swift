@@ -18,7 +18,7 @@ package struct ServerSecurity: Sendable {
     var plain: PlainListener?
     /// Nil = the server speaks no TLS.
     var credentials: TLSCredentials?
-    /// What it shows other servers, and expects of them.
+    /// The certificates that this server presents to other servers and expects from them.
     var peerCredentials: TLSCredentials?
     /// Nil = at the node's address.
     var tlsListen: ListenAddress?

@@ -187,6 +187,6 @@ struct ChaosCommand: AsyncParsableCommand {
         tell("again: \(([command] + options).joined(separator: " "))")
     }
 
-    /// At once, wherever it goes: a run takes long.
+    /// Prints without buffering, because a run takes a long time.
     private func tell(_ text: String) { FileHandle.standardOutput.write(Data("\(text)\n".utf8)) }
 }

@@ -1,7 +1,7 @@
 internal import Foundation
 internal import KVHistory
 
-/// What came of a run.
+/// The result of a run.
 struct ChaosReport {
     let scenario: Scenario
     let history: History

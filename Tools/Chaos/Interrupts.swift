@@ -8,7 +8,7 @@ enum Interrupts {
     /// Has the files of all histories.
     static let directory = Mutex<URL?>(nil)
 
-    /// - Returns: what has to be kept for as long as signals are to be heeded.
+    /// - Returns: the objects that the caller must keep for as long as signals should be handled.
     static func install() -> [any DispatchSourceSignal] {
         [SIGINT, SIGTERM, SIGHUP].map { number in
             signal(number, SIG_IGN)

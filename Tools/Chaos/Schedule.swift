@@ -34,7 +34,7 @@ struct Schedule {
     mutating func draw(_ seed: UInt64) {
         for lane in Lane.allCases where lane != .etcd || mode.hasEtcd {
             var random = SeededRandom.stream(lane.rawValue, of: seed)
-            // What only happens where something else does not is found too.
+            // Sometimes skip a lane, to find bugs that appear only without its faults.
             if lane != .etcd, random.chance(0.2) { continue }
             let pause = random.number(500...3000)
             var at = random.number(200...pause + 200)
@@ -46,7 +46,7 @@ struct Schedule {
         if mode.hasDisks { drawPowerCuts(seed) }
     }
 
-    /// One of all nodes in every 3 seconds, and at least two.
+    /// Schedules one power cut of all nodes per 3 seconds, and at least two.
     private mutating func drawPowerCuts(_ seed: UInt64) {
         var random = SeededRandom.stream(50, of: seed)
         let count = max(2, milliseconds / 3000)

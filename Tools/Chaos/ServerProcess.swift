@@ -2,7 +2,7 @@ internal import ChildProcess
 internal import Foundation
 internal import Synchronization
 
-/// A node as a process, which may be killed and started again. Its lives share a log.
+/// A node as a process, which may be killed and restarted. All its processes share one log.
 final class ServerProcess: Sendable {
     private struct State {
         var child: Child?

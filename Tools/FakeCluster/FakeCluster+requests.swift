@@ -85,7 +85,7 @@ extension FakeCluster {
         }
     }
 
-    /// What a node answers that nothing is wrong with.
+    /// The answer of a healthy node.
     private func answer(_ question: Question, _ state: inout State) -> [UInt8] {
         let (id, view) = (question.header.requestID, question.view)
         switch question.asked.event {

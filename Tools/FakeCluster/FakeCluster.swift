@@ -86,7 +86,7 @@ final class FakeCluster: Sendable {
         return view
     }
 
-    /// A client did what none may do.
+    /// Records that a client violated the protocol.
     func violation(_ what: String) { state.withLock { $0.violations.append(what) } }
 
     /// The nodes' clock at a time of this machine's.

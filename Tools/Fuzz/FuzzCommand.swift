@@ -43,7 +43,7 @@ struct FuzzCommand: AsyncParsableCommand {
             asServer: false,
             until: end
         )
-        // What a server believes of its peers may well take its shards away, so these begin anew each minute.
+        // False messages from peers can take a server's shards away, so these servers restart each minute.
         var ofAll = FuzzTally()
         var round: UInt64 = 0
         while Date() < end {
@@ -57,7 +57,7 @@ struct FuzzCommand: AsyncParsableCommand {
             ).wait()
             if !cluster.servers.allSatisfy(\.isRunning) { ofAll.faults.append("a server ended") }
         }
-        // It is that of the last minute alone.
+        // The memory measurement covers only the last minute.
         ofAll.memory = nil
         let summary = FuzzReport(
             seed: seed,

@@ -44,7 +44,7 @@ final class FuzzSocket {
         return tls.decrypt(arrived)
     }
 
-    /// Waits until there is something to send or to receive. False = no server takes as long for an answer.
+    /// Waits until the socket can send or receive. False = a timeout that no working server reaches.
     func wait() -> Bool {
         var wanted = pollfd(fd: socket, events: Int16(POLLIN | (unsent.isEmpty ? 0 : POLLOUT)), revents: 0)
         return poll(&wanted, 1, 60_000) > 0

@@ -2,17 +2,17 @@ internal import Foundation
 internal import Fuzzing
 internal import KVWire
 
-/// What a visitor says at one kind of port, and what it makes of the answers.
+/// The messages that a visitor sends to one kind of port, and how it checks the answers.
 protocol Language {
     var opening: [UInt8] { get }
-    /// The server may have read other bytes than were spoken.
+    /// The server may have read other bytes than those that were generated.
     var isGarbled: Bool { get set }
     /// A request or another message, never empty.
     mutating func speak(_ fuzzer: inout RequestFuzzer) -> [UInt8]
     mutating func hear(_ arrived: [UInt8], _ tally: inout FuzzTally)
 }
 
-/// Chooses a visitor's requests. Who may not write tries to delete the honest client's values.
+/// Chooses a visitor's requests. A visitor without write permission tries to delete the honest client's values.
 struct Asker {
     struct Request {
         var method: Method

@@ -44,7 +44,7 @@ struct NodeLocks: Sendable {
         return ended
     }
 
-    /// The process that lives under a node's name, as people know it.
+    /// A description of the live process that has this node name, for messages.
     func holder(of node: String) -> String? {
         let name = Self.fileName(of: node)
         return isLocked(name) ? lines(of: name).last.map { "process \($0.pid)" } : nil
@@ -55,7 +55,7 @@ struct NodeLocks: Sendable {
     }
 
     private func lines(of name: String) -> [(process: UInt64, pid: Substring)] {
-        // What follows the last line's end is being written.
+        // Any text after the last newline is still being written.
         let text = String(decoding: (try? folder.read(name)) ?? [], as: UTF8.self)
         return text.split(separator: "\n", omittingEmptySubsequences: false).dropLast().compactMap { line in
             let fields = line.split(separator: " ")
@@ -64,7 +64,7 @@ struct NodeLocks: Sendable {
         }
     }
 
-    /// Unless it is certain that it is not.
+    /// Returns true unless the file is certainly not locked.
     private func isLocked(_ name: String) -> Bool {
         let file = folder.descriptor(of: name, O_RDONLY)
         guard file >= 0 else { return true }

@@ -55,7 +55,7 @@ struct RegistryFolders {
         }
     }
 
-    /// And the folders around it.
+    /// Creates a folder and its missing parent folders.
     static func makeFolder(_ path: String) throws(RegistryError) {
         if mkdir(path, 0o700) == 0 || errno == EEXIST { return }
         guard errno == ENOENT, let slash = path.lastIndex(of: "/"), slash > path.startIndex else {
@@ -65,7 +65,7 @@ struct RegistryFolders {
         if mkdir(path, 0o700) != 0 && errno != EEXIST { throw Folder.failure("make \(path)") }
     }
 
-    /// Those of Linux itself. What FUSE mounts shows nothing of where its files are.
+    /// Detects the network file systems of the Linux kernel. A FUSE mount does not show where its files are.
     static func isNetworkFileSystem(_ type: UInt32) -> Bool {
         let types: [UInt32] = [
             0x6969,  // NFS

@@ -5,8 +5,8 @@
 /// name is that of the newest write. To write is to rename it: of several processes that try, one succeeds, and the
 /// others no longer find the old name. So a write exists as a whole or not at all, at whatever moment a process ends.
 struct WriteLog: ~Copyable {
-    /// So many bytes of changes are written one after the other, or as many as there are in all, before everything is
-    /// written anew, and the old files go.
+    /// The log is compacted after this many bytes of changes, or after the size of all entries if that is greater.
+    /// Compaction writes all entries again and deletes the old files.
     private static let minChangedBytes = 256 << 10
     /// What a file takes at least.
     private static let blockBytes = 4096

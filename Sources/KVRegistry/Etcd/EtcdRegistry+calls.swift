@@ -49,7 +49,7 @@ extension EtcdRegistry {
             }
         }
         guard let answer = EtcdAnswer.decoding(content.readableBytesView) else {
-            // A proxy before etcd speaks so.
+            // A proxy in front of etcd returns these status codes.
             if status >= 500 { return .lost("HTTP status \(status)") }
             return .refused(
                 RegistryError(

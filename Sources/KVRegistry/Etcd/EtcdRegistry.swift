@@ -34,7 +34,7 @@ package final class EtcdRegistry: Registry {
     }
 
     package func read() async throws(RegistryError) -> RegistrySnapshot {
-        // Before the question: answers may overtake each other.
+        // Read the known revisions before the request, because answers may arrive out of order.
         let known = state.withLock(\.revisions)
         let answer = try await call("/v3/kv/range", messages.range(since: 0), isRepeatable: true)
         let entries = messages.entries(answer)

@@ -94,7 +94,7 @@ struct HTTPPost {
         ])
     }
 
-    /// In a user's words.
+    /// The error as a message for the user.
     private static func describe(_ error: any Error) -> String {
         switch error {
         case let error as NIOConnectionError:

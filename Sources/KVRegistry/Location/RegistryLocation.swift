@@ -102,7 +102,7 @@ extension RegistryLocation {
         return isPlain && map != real ? [map, real] : [real]
     }
 
-    /// Of the root folder's files it is empty.
+    /// The folder of a path. It is empty for files in the root folder.
     static func folder(of path: String) -> String { String(path[..<path.lastIndex(of: "/")!]) }
 
     /// Without symbolic links; nil if there is nothing.

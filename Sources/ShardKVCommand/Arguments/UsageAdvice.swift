@@ -1,6 +1,6 @@
 import ArgumentParser
 
-/// What the argument parser does not say of wrong arguments.
+/// Advice on wrong arguments that the argument parser does not give.
 enum UsageAdvice {
     /// The subcommand that does not exist, and the one that may be meant; nil = all exist.
     static func unknownCommand(in words: [String]) -> String? {

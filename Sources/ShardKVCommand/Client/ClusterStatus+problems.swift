@@ -5,7 +5,7 @@ import ShardKVServer
 
 /// What is wrong with the cluster, the worst first, each with its cause and the command that helps.
 extension ClusterStatus {
-    /// A node that has taken so much of --max-memory is worth a word.
+    /// A node that uses this share of --max-memory is reported.
     private static let fullShare = 0.9
 
     var problems: [String] {
@@ -30,14 +30,14 @@ extension ClusterStatus {
         return problems.reduce(into: []) { if !$0.contains($1) { $0.append($1) } }
     }
 
-    /// What has happened, and keeps nobody from anything now.
+    /// Past events that block nothing now.
     var notices: [String] { told(\.notices) }
 
-    // MARK: What nodes say
+    // MARK: Problems that nodes report
 
     /// A node's problems, corrected by what this caller sees of the other nodes.
     private func checkedProblems(of status: GetStatusResponse) -> [String] {
-        // Other lines name the nodes that answer nobody.
+        // Other lines already name the nodes that do not answer this caller either.
         let explained = Set(status.shards.map(\.awaited)).filter { !$0.isEmpty && $0.allSatisfy(isSilent) }
             .map { ClusterProblem.waiting(status.node, for: $0) }
         return status.problems.compactMap { line in
@@ -77,7 +77,7 @@ extension ClusterStatus {
         return (match.1.split(separator: ", ").compactMap { Int($0) }, String(line[match.range.upperBound...]))
     }
 
-    // MARK: What they show together
+    // MARK: Problems derived from all answers
 
     private func isSilent(_ name: String) -> Bool { nodes.contains { $0.name == name && $0.isSilent } }
 
@@ -97,7 +97,7 @@ extension ClusterStatus {
     private var waitingShards: [String] {
         guard nodes.count == map.nodes.count else { return [] }
         var shards: [[String]: Set<Int>] = [:]
-        // A node names a wait only when it has lasted.
+        // A node reports a wait only after it has lasted for some time.
         let lasting = nodes.compactMap { try? $0.answer.get() }.flatMap { status in
             status.shards.filter { shard in
                 !shard.awaited.isEmpty
@@ -151,7 +151,7 @@ extension ClusterStatus {
             + "raise --max-memory, or add a node: shardkv shardmap add NEW --address HOST:PORT"
     }
 
-    /// Where the map wants more than one, and the nodes that answer know of one alone.
+    /// Shards for which the map wants several replicas, but the answering nodes know of only one.
     private var shardsWithOneCopy: [String] {
         var views: [Int: ShardStatus] = [:]
         for status in nodes.compactMap({ try? $0.answer.get() }) {
@@ -175,7 +175,7 @@ extension ClusterStatus {
         return now.filter { shard, digests in Set(digests.values).count > 1 && before[shard] == digests }.keys.sorted()
     }
 
-    /// Whether a second look is worth it.
+    /// Whether the status should be read a second time.
     var mayDiffer: Bool { digests.values.contains { Set($0.values).count > 1 } }
 
     /// The digests of each shard's members, by node.

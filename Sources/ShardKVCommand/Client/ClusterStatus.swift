@@ -35,7 +35,7 @@ struct ClusterStatus {
             }
     }
 
-    /// Those obstacles that time alone does not remove.
+    /// The obstacles that waiting does not remove.
     var faults: [String] {
         nodes.flatMap { node -> [String] in
             switch node.answer {

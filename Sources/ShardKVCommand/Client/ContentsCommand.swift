@@ -19,7 +19,7 @@ struct ContentsCommand: AsyncParsableCommand {
             """
     )
 
-    // A negative number is no option: it gets the answer that says what is wrong with it.
+    // Parse a negative number as a value, not as an option, so that the error message explains it.
     @Argument(parsing: .allUnrecognized, help: ArgumentHelp("The shard's number, from 1.", valueName: "shard"))
     var words: [String] = []
 

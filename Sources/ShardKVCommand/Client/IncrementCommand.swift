@@ -23,7 +23,7 @@ struct IncrementCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String
 
-    // A negative number is no option.
+    // Parse a negative number as a value, not as an option.
     @Argument(parsing: .allUnrecognized, help: ArgumentHelp("What to add, 1 if left out.", valueName: "amount"))
     var amounts: [String] = []
 
@@ -46,7 +46,7 @@ struct IncrementCommand: AsyncParsableCommand {
         if amount == nil { throw ValidationError("The amount '\(words[0])' is not a whole number of 64 bits") }
     }
 
-    /// The terminator, which a negative number needs with other commands, comes along.
+    /// The arguments without the terminator `--`, which other commands need before a negative number.
     private var words: [String] { amounts.filter { $0 != "--" } }
 
     /// Nil = it is no number.

@@ -80,7 +80,7 @@ struct RecoverCommand: AsyncParsableCommand {
         }
     }
 
-    /// A node that is cut off takes the others for lost. Only a caller that asks all of them knows better.
+    /// A partitioned node sees the other nodes as lost. Only a caller that asks all nodes can detect this.
     private func requireLost(_ shard: Int, _ status: ClusterStatus) throws(CommandFailure) {
         guard let objection = status.objection(toRecovering: shard, without: without) else { return }
         throw CommandFailure("nothing was changed: \(objection); see shardkv status")
@@ -99,7 +99,7 @@ struct RecoverCommand: AsyncParsableCommand {
         return Self.connections(to: map, operatorOptions)
     }
 
-    /// Connections that servers take for those of a member.
+    /// Connections that servers accept as those of a cluster member.
     static func connect(
         to map: ShardMap,
         path: String,

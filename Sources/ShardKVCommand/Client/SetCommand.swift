@@ -33,7 +33,7 @@ struct SetCommand: AsyncParsableCommand {
     @Argument(help: "The value; - reads it from standard input.")
     var value: String
 
-    // A negative number is no option: as a TTL it gets the answer that says what is wrong with it.
+    // Parse a negative number as a TTL, not as an option, so that the error message explains it.
     @Argument(parsing: .allUnrecognized, help: ArgumentHelp("The TTL in milliseconds, or none.", valueName: "ttl-ms"))
     var ttlMilliseconds: [String] = []
 
@@ -107,6 +107,6 @@ struct SetCommand: AsyncParsableCommand {
 }
 
 extension CommandFailure {
-    /// What is in place does not allow the write.
+    /// The key's current state does not allow the write.
     static let conditionFailed = CommandFailure("nothing has changed: the condition does not hold", exitCode: 1)
 }

@@ -52,7 +52,7 @@ struct ShellCommand: AsyncParsableCommand {
                     break reading
                 }
             }
-            // On a terminal the person has seen them.
+            // On a terminal, the user has already seen the failures.
             if editor == nil, failures > 0 { throw CommandFailure("commands that failed: \(failures)") }
         }
     }

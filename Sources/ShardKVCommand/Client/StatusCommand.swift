@@ -71,7 +71,7 @@ struct StatusCommand: AsyncParsableCommand {
         }
     }
 
-    /// By an old file, nodes that were removed seem to be missing.
+    /// With an outdated map file, removed nodes appear to be missing.
     private func noteOtherMap(_ client: ShardKVClient, _ status: ClusterStatus) async {
         guard let node = status.nodes.first(where: { !$0.isSilent }),
             let inForce = try? await options.mapInForce(client, at: [node.name]).map,

@@ -26,7 +26,7 @@ enum FollowedFile {
 
     /// Runs `body` while no other command does so for the same file.
     static func withLock(_ path: String, _ body: () throws -> Void) throws {
-        // The file itself is another one after each change.
+        // Each change replaces the file, so the file itself cannot hold the lock.
         let folder = try openFolder(of: resolve(path))
         defer { close(folder) }
         for _ in 0..<1000 {

@@ -87,7 +87,7 @@ struct StressCommand: AsyncParsableCommand {
     @Flag(help: "Ask a second replica while the first takes unusually long.")
     var hedge = false
 
-    /// To show what the budget is for.
+    /// A hidden flag that demonstrates why the retry budget is needed.
     @Flag(help: .hidden)
     var unlimitedRepetitions = false
 
@@ -211,7 +211,8 @@ struct StressCommand: AsyncParsableCommand {
         CommandFailure("cannot write \(path): \(String(cString: strerror(errno)))")
     }
 
-    /// Before the run, whose result would be lost. Makes the file, and leaves what is in it.
+    /// Checks the path before the run, so that the result is not lost. Creates a missing file, and keeps existing
+    /// content.
     private func checkWritable(_ path: String) throws(CommandFailure) {
         guard let file = fopen(path, "a") else { throw Self.cannotWrite(path) }
         fclose(file)

@@ -6,7 +6,7 @@ import NIOHTTP1
 import NIOPosix
 import Synchronization
 
-/// Tells machines how the node is, over HTTP: `/healthz`, `/readyz` and `/metrics`. Changes nothing.
+/// Reports the node's state over HTTP: `/healthz`, `/readyz` and `/metrics`. Changes nothing.
 ///
 /// It answers from before the node reads its disk until the process ends.
 package final class AdminServer: Sendable {
@@ -15,10 +15,10 @@ package final class AdminServer: Sendable {
         var body: String
     }
 
-    /// A request and its answer take no longer, or the connection is closed.
+    /// The time limit for a request and its answer. After it, the connection is closed.
     private static let connectionTime = TimeAmount.seconds(10)
 
-    /// Beyond them the oldest ends, so that this port cannot take the files of the node.
+    /// Above this limit the oldest connection is closed, so that this port cannot use up the file descriptors.
     private static let maxConnections = 64
 
     /// A thread of its own: the connections to other nodes must not wait for this port.
@@ -65,7 +65,7 @@ package final class AdminServer: Sendable {
         oldest?.close(promise: nil)
     }
 
-    /// From now on the answers tell of this node.
+    /// From now on, the answers describe this node.
     package func show(_ server: NodeServer) { show { server.reading } }
 
     func show(_ read: @escaping @Sendable () -> NodeReading) { self.read.withLock { $0 = read } }

@@ -8,7 +8,7 @@ struct NodeReading: Sendable {
     var replication: ReplicationGauges
     /// By method.
     var requests: [RequestMeter.Total] = []
-    /// Refused at once, because there was no time for them.
+    /// The requests that load shedding refused.
     var shedRequests = 0
     /// Clients and other nodes.
     var connectionCount: Int
