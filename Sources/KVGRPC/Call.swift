@@ -16,34 +16,34 @@ final class Call {
     private static let ownBytes = 768
 
     let stream: Int32
-    var endpoint: Endpoint?
+    @exclusivity(unchecked) var endpoint: Endpoint?
     /// The size of the request's headers, as HTTP/2 counts it.
-    var headerBytes = 0
-    var isPost = false
-    var isGRPC = false
+    @exclusivity(unchecked) var headerBytes = 0
+    @exclusivity(unchecked) var isPost = false
+    @exclusivity(unchecked) var isGRPC = false
     /// Its caller waits until then, in milliseconds of the steady clock.
-    var deadline: MonotonicTime
+    @exclusivity(unchecked) var deadline: MonotonicTime
     /// Messages that arrived, with their prefixes.
-    var input = ByteQueue()
+    @exclusivity(unchecked) var input = ByteQueue()
     /// Messages that have yet to leave, with their prefixes.
-    var output = ByteQueue()
-    var isRequestComplete = false
+    @exclusivity(unchecked) var output = ByteQueue()
+    @exclusivity(unchecked) var isRequestComplete = false
     /// It is in its connection's list of calls to execute.
-    var isReady = false
+    @exclusivity(unchecked) var isReady = false
     /// How it ends, once that is known; nothing is added to the output then.
-    var ending: Ending?
-    var hasHeaders = false
+    @exclusivity(unchecked) var ending: Ending?
+    @exclusivity(unchecked) var hasHeaders = false
     /// The session has sent all there was, and has to be told when there is more.
-    var isWaitingForOutput = false
+    @exclusivity(unchecked) var isWaitingForOutput = false
     /// It is told each change of the server's health.
-    var isWatching = false
+    @exclusivity(unchecked) var isWatching = false
     /// Bytes were transferred since the last check for stalled calls.
-    var hasMoved = true
+    @exclusivity(unchecked) var hasMoved = true
     /// The call had bytes to receive or to send at that check.
-    var wasMidway = false
+    @exclusivity(unchecked) var wasMidway = false
     /// What its headers showed, if that allowed the call, and when that was judged.
-    var token: [UInt8]?
-    var judgedAt = MonotonicTime.max
+    @exclusivity(unchecked) var token: [UInt8]?
+    @exclusivity(unchecked) var judgedAt = MonotonicTime.max
 
     init(stream: Int32, deadline: MonotonicTime) {
         self.stream = stream

@@ -35,38 +35,38 @@ final class HTTP2Connection: PortSession {
     /// Among all connections of the server.
     let number: UInt64
     let limits: Limits
-    var session: OpaquePointer?
+    @exclusivity(unchecked) var session: OpaquePointer?
     /// Those that have not ended, by their streams.
-    var calls: [Int32: Call] = [:]
+    @exclusivity(unchecked) var calls: [Int32: Call] = [:]
     /// Calls with something to execute, in the order in which it came.
-    var ready: [Call] = []
+    @exclusivity(unchecked) var ready: [Call] = []
     /// The memory of all calls.
-    var heldBytes = 0
+    @exclusivity(unchecked) var heldBytes = 0
     /// Messages that have yet to leave.
-    var outputBytes = 0
+    @exclusivity(unchecked) var outputBytes = 0
     /// The call whose headers are arriving.
-    var opening: Call?
-    private var headerBlocks = HeaderBlockMeter()
+    @exclusivity(unchecked) var opening: Call?
+    @exclusivity(unchecked) private var headerBlocks = HeaderBlockMeter()
     /// Nil = every call is executed.
     let callGuard: (any CallGuard)?
     /// The client speaks no TLS, and has to.
-    var needsTLS = false
+    @exclusivity(unchecked) var needsTLS = false
     /// The DNS names in the client's verified certificate.
-    var certificateNames: [String] = []
+    @exclusivity(unchecked) var certificateNames: [String] = []
     /// What that call shows.
-    var token: [UInt8]?
+    @exclusivity(unchecked) var token: [UInt8]?
     /// When the last bytes arrived, or `.zero` if none have.
-    private(set) var now = MonotonicTime.zero
+    @exclusivity(unchecked) private(set) var now = MonotonicTime.zero
     /// The bytes of messages transferred since the last check for slow calls.
-    var movedBytes = 0
-    var isServing = true
-    private(set) var isDraining = false
+    @exclusivity(unchecked) var movedBytes = 0
+    @exclusivity(unchecked) var isServing = true
+    @exclusivity(unchecked) private(set) var isDraining = false
     /// The client has broken the protocol.
-    private var isBroken = false
+    @exclusivity(unchecked) private var isBroken = false
     /// The client has shown that it speaks HTTP/2.
-    var isEstablished = false
+    @exclusivity(unchecked) var isEstablished = false
     /// The last call of the store that was allowed here, as long as it would be allowed again.
-    var allowedCall: (method: Method, token: [UInt8]?)?
+    @exclusivity(unchecked) var allowedCall: (method: Method, token: [UInt8]?)?
     var isAnonymous: Bool { !isEstablished || needsTLS || callGuard != nil && allowedCall == nil }
 
     init(number: UInt64, limits: Limits, callGuard: (any CallGuard)? = nil) {
