@@ -34,6 +34,10 @@ package protocol PortSession: AnyObject {
 
     /// The memory of its calls.
     var heldBytes: Int { get }
+    /// It has accepted calls for the handler whose answers have not left. A drain waits for them.
+    var hasOpenCalls: Bool { get }
+    /// Whether bytes of a request or an answer have moved since the last call. Active connections keep their memory.
+    func takeProgress() -> Bool
     /// The client has shown that it speaks the protocol.
     var isEstablished: Bool { get }
     /// The server wants TLS or a token, and would allow no call of this client so far.

@@ -96,6 +96,7 @@ extension ServerLoop {
             if session.isOver { dropSession(of: connection) }
             guard sendOutput(connection) else { return }
         }
+        if session.takeProgress() { connection.pointee.movedAt = clock.passStart }
         guard chargeMemory(of: connection) else { return endForMemory(connection) }
         if session.isEstablished && connection.pointee.trial == .none && connection.pointee.output.isEmpty {
             connection.pointee.deadline = .zero

@@ -233,7 +233,10 @@ struct ServerLoop: ~Copyable {
             forEachConnection { loop, connection in if !connection.pointee.knowsDraining { loop.sayGoAway(connection) }
             }
         }
-        let isOwed = connections.contains { $0.pointee.protocolState.owedCount > 0 && $0.pointee.phase == .open }
+        let isOwed = connections.contains { connection in
+            guard connection.pointee.phase == .open else { return false }
+            return connection.pointee.protocolState.owedCount > 0 || connection.pointee.session?.hasOpenCalls == true
+        }
         mailbox.owesAnswers.store(isOwed, ordering: .relaxed)
     }
 

@@ -37,6 +37,8 @@ extension HTTP2Connection {
     }
 
     func began(_ stream: Int32) {
+        opening = nil
+        guard stream <= lastStream else { return }
         let call = Call(stream: stream, deadline: now + GRPCTimeout.defaultMilliseconds)
         calls[stream] = call
         heldBytes += call.heldBytes
@@ -118,6 +120,7 @@ extension HTTP2Connection {
         let held = call.heldBytes
         call.receive(bytes)
         movedBytes += bytes.count
+        hasMoved = true
         heldBytes += call.heldBytes - held
         let limit = endpoint.maxRequestBytes(limits.maxPayloadBytes)
         let announced = call.nextMessageBytes ?? 0

@@ -71,6 +71,7 @@ extension HTTP2Connection {
             call.output.consume(count)
             call.hasMoved = true
             movedBytes += count
+            hasMoved = true
             outputBytes -= count
             heldBytes += call.heldBytes - held
         }

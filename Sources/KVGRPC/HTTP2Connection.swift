@@ -61,6 +61,10 @@ final class HTTP2Connection: PortSession {
     @exclusivity(unchecked) var movedBytes = 0
     @exclusivity(unchecked) var isServing = true
     @exclusivity(unchecked) private(set) var isDraining = false
+    /// GOAWAY tells the client that no later stream is executed, also one that arrives before GOAWAY has left.
+    private(set) var lastStream = Int32.max
+    /// Bytes of a message were transferred since the loop last asked.
+    @exclusivity(unchecked) var hasMoved = false
     /// The client has broken the protocol.
     @exclusivity(unchecked) private var isBroken = false
     /// The client has shown that it speaks HTTP/2.
@@ -79,6 +83,10 @@ final class HTTP2Connection: PortSession {
     deinit { nghttp2_session_del(session) }
 
     var isOver: Bool { isBroken || nghttp2_session_want_read(session) == 0 && nghttp2_session_want_write(session) == 0 }
+
+    var hasOpenCalls: Bool { calls.values.contains { if case .store = $0.endpoint { true } else { false } } }
+
+    func takeProgress() -> Bool { exchange(&hasMoved, with: false) }
 
     func identified(names: [String]) { certificateNames = names }
 
@@ -112,8 +120,8 @@ final class HTTP2Connection: PortSession {
         isDraining = true
         setServing(false)
         for call in calls.values where call.endpoint == .healthWatch && call.hasHeaders { end(call) }
-        let last = nghttp2_session_get_last_proc_stream_id(session)
-        nghttp2_submit_goaway(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), last, NGHTTP2_NO_ERROR.rawValue, nil, 0)
+        lastStream = nghttp2_session_get_last_proc_stream_id(session)
+        nghttp2_submit_goaway(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), lastStream, NGHTTP2_NO_ERROR.rawValue, nil, 0)
     }
 
     func abort() { nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM.rawValue) }

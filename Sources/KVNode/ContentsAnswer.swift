@@ -6,7 +6,7 @@ import KVWire
 ///
 /// A page is a read: it leaves when its newest record is committed (S4).
 final class ContentsAnswer: LongAnswer {
-    private static let maxPageBytes = 4 << 20
+    static let maxPageBytes = 4 << 20
     /// What a record takes in a response beside its key and value, at most.
     private static let recordBytes = 48
 

@@ -39,7 +39,8 @@ extension NodeHandler {
             guard frame.isRouted else {
                 throw store == nil ? refusal(.notHosted(shard: shard)) : node.directory.notReady(shard)
             }
-            if let other = forward(frame, of: shard, answerBytes: request.maxPageBytes, now: now) {
+            let answerBytes = min(request.maxPageBytes, ContentsAnswer.maxPageBytes)
+            if let other = forward(frame, of: shard, answerBytes: answerBytes, now: now) {
                 throw refusal(other)
             }
             return nil

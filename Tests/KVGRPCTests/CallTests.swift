@@ -1,3 +1,4 @@
+import KVCore
 import KVEventLoop
 import KVWire
 import Synchronization
@@ -76,6 +77,38 @@ struct CallTests {
         #expect(client.answer(to: late).value == "late")
         while client.receive() != nil {}
         #expect(client.isAtEnd)
+    }
+
+    @Test func aDrainWaitsForARequestThatIsStillArriving() throws {
+        let server = try GRPCTestServer { $0.threadCount = 1 }
+        let client = try HTTP2Probe(server.address)
+        let (stream, bytes) = client.call("/kv.Kv/Get", GetRequest(key: Array("slow".utf8)).encoded())
+        _ = client.send(Array(bytes.dropLast()))
+        // Another connection's answer shows that the loop has read the first one.
+        #expect(try server.get("here").value == "here")
+        server.server.beginDraining()
+        while let frame = client.receive(), frame.type != HTTP2Probe.FrameType.goAway {}
+        #expect(eventually { server.server.owesAnswers })
+        _ = client.send([bytes.last!])
+        #expect(client.answer(to: stream).value == "slow")
+    }
+
+    /// The client may repeat such a call elsewhere, so it must not be executed here.
+    @Test func aCallBehindTheLastStreamOfGoAwayIsNotExecuted() throws {
+        let server = try GRPCTestServer()
+        let call = try HTTP2Probe(server.address).call("/kv.Kv/Get", GetRequest(key: [1]).encoded()).bytes
+        let opening = Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + [0, 0, 0, 4, 0, 0, 0, 0, 0]
+        for isDraining in [false, true] {
+            let configuration = ServerConfiguration(host: "127.0.0.1", port: 0)
+            let session = GRPCPort().makeSession(connection: 1, callGuard: nil, configuration: configuration)
+            if isDraining { session.beginDraining() }
+            let now = MonotonicTime(milliseconds: 1)
+            (opening + call).withUnsafeBytes { session.receive($0, now: now) }
+            let count = withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: 1) {
+                session.peekRequests(into: $0, now: now)
+            }
+            #expect(count == (isDraining ? 0 : 1))
+        }
     }
 
     @Test(arguments: [("1H", 3_600_000), ("2M", 120_000), ("3S", 3000), ("4m", 4), ("5001u", 6), ("1n", 1), ("0m", 0)])
