@@ -373,7 +373,7 @@ let package = Package(
 
 // A release build has the switches only on request. Few targets ask for them, so few are built again.
 if Context.environment["SHARDKV_ABLATIONS"] == "1" {
-    let names = ["KVDiskLog", "KVNode", "ShardKVServer", "ShardKVCommand", "Simulation", "Simulate", "Chaos"]
+    let names = ["KVDiskLog", "KVNode", "ShardKVServer", "ShardKVCommand", "Simulate", "Chaos"]
     for target in package.targets where names.contains(target.name) || target.isTest {
         target.swiftSettings = settings + [.define("ABLATIONS", .when(configuration: .release))]
     }
