@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import tempfile
+import time
 from pathlib import Path
 
 PROGRAM = os.environ["SHARDKV_BINARY"]
@@ -20,6 +21,18 @@ def free_ports(count: int) -> list[int]:
     for each in sockets:
         each.close()
     return ports
+
+
+def wait_for_listener(port: int) -> None:
+    end = time.monotonic() + 60
+    while True:
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except ConnectionRefusedError:
+            if time.monotonic() > end:
+                raise
+            time.sleep(0.02)
 
 
 class Cluster:
@@ -40,6 +53,9 @@ class Cluster:
         self._prepare(nodes)
         self.servers = {node: self._start(node) for node in nodes}
         self.shardkv("status", "--wait-ready", "60")
+        # A cluster is ready without its idle nodes.
+        for port in grpc_ports:
+            wait_for_listener(port)
 
     def _prepare(self, nodes: list[str]) -> None:
         """Makes what the servers need."""
