@@ -101,7 +101,7 @@ async def test_threads_that_fork_at_once(cluster: FakeCluster) -> None:
                         os._exit(0)
                     assert os.waitpid(child, 0)[1] == 0
                     clients[0].set("key", "value")
-                print("done", flush=True)
+                os.write(1, b"done\\n")
 
             clients = [Client(sys.argv[1]) for _ in range(3)]
             threads = [threading.Thread(target=fork) for _ in range(4)]
