@@ -20,15 +20,18 @@ extension ShardMap {
         numShards: Int,
         minMembers: Int? = nil,
         nodes: [String: NodeAddress],
+        zones: [String: String] = [:],
         members: [Int: [String]]
     ) throws(ShardMapError) {
         let nodes = nodes.sorted { NaturalOrder.precedes($0.key, $1.key) }.map { name, address in
             JSONValue.Member(
                 name: name,
-                value: .object([
-                    JSONValue.Member(name: "address", value: .string(address.host)),
-                    JSONValue.Member(name: "port", value: .number("\(address.port)")),
-                ])
+                value: .object(
+                    [
+                        JSONValue.Member(name: "address", value: .string(address.host)),
+                        JSONValue.Member(name: "port", value: .number("\(address.port)")),
+                    ] + (zones[name].map { [JSONValue.Member(name: "zone", value: .string($0))] } ?? [])
+                )
             )
         }
         let shards = members.sorted { $0.key < $1.key }.map { shard, names in
@@ -52,7 +55,9 @@ extension ShardMap {
         top.append("  \"numShards\": \(numShards)")
         if let minMembers { top.append("  \"minMembers\": \(minMembers)") }
         let nodes = nodes.sorted { NaturalOrder.precedes($0.key, $1.key) }.map { name, address in
-            "    \(JSONText.quoted(name)): { \"address\": \(JSONText.quoted(address.host)), \"port\": \(address.port) }"
+            let place = "\"address\": \(JSONText.quoted(address.host)), \"port\": \(address.port)"
+            let zone = zones[name].map { ", \"zone\": \(JSONText.quoted($0))" } ?? ""
+            return "    \(JSONText.quoted(name)): { \(place)\(zone) }"
         }
         top.append(Self.block("nodes", nodes))
         let shards = shards.map { shard in
@@ -74,6 +79,7 @@ extension ShardMap {
             numShards: numShards,
             minMembers: minMembers,
             nodes: nodes,
+            zones: zones,
             membersByShard: shards.map(members),
             unnamedShards: []
         )

@@ -13,6 +13,8 @@ package struct ShardMap: Sendable, Equatable {
     /// The members that a shard needs to take writes; nil = the default of `minMembers(of:)`.
     package let minMembers: Int?
     package let nodes: [String: NodeAddress]
+    /// The zones of the nodes that name one, by node.
+    package let zones: [String: String]
     /// Those that the file leaves out. They have no node, as those with an empty list.
     package let unnamedShards: [Int]
     private let membersByShard: [[String]]
@@ -23,6 +25,7 @@ package struct ShardMap: Sendable, Equatable {
         numShards: Int,
         minMembers: Int?,
         nodes: [String: NodeAddress],
+        zones: [String: String],
         membersByShard: [[String]],
         unnamedShards: [Int]
     ) {
@@ -30,6 +33,7 @@ package struct ShardMap: Sendable, Equatable {
         self.numShards = numShards
         self.minMembers = minMembers
         self.nodes = nodes
+        self.zones = zones
         self.membersByShard = membersByShard
         self.unnamedShards = unnamedShards
     }
@@ -38,6 +42,9 @@ package struct ShardMap: Sendable, Equatable {
     package func members(of shard: Int) -> [String] {
         membersByShard[shard - 1]
     }
+
+    /// The zone that a node names, otherwise its host. Nil = the map does not know the node.
+    package func zone(of node: String) -> String? { zones[node] ?? nodes[node]?.host }
 
     /// The members that a shard needs to take writes: never more than it has nodes, and at least one.
     package func minMembers(of shard: Int) -> Int {
@@ -61,7 +68,7 @@ package struct ShardMap: Sendable, Equatable {
 
     /// Equal in everything but the epoch.
     package func hasSameContent(as other: ShardMap) -> Bool {
-        nodes == other.nodes && hasSamePlacement(as: other)
+        nodes == other.nodes && zones == other.zones && hasSamePlacement(as: other)
     }
 
     /// Every shard has the same nodes, wherever these are, and the same minimum of members.

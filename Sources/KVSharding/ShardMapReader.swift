@@ -6,6 +6,7 @@ struct ShardMapReader {
     static let maxNameBytes = 255
 
     private(set) var faults: [ShardMap.Fault] = []
+    private var zones: [String: String] = [:]
 
     /// Members that no rule names are skipped, so that a later release may add some.
     static func read(_ document: JSONValue) throws(ShardMapError) -> ShardMap {
@@ -29,6 +30,7 @@ struct ShardMapReader {
             numShards: numShards,
             minMembers: minMembers,
             nodes: nodes.addresses,
+            zones: zones,
             membersByShard: shards.members,
             unnamedShards: shards.unnamed
         )
@@ -47,6 +49,7 @@ struct ShardMapReader {
                 fault(place, "the node is there twice")
                 continue
             }
+            zones[member.name] = zone(member.value, at: place)
             guard let address = address(member.value, at: place) else { continue }
             if let holder = holders.updateValue(member.name, forKey: address) {
                 fault(place, "node \(JSONText.quotedShort(holder)) has the same address and port, \(address)")
@@ -64,6 +67,14 @@ struct ShardMapReader {
         let port = integer(fields["port"], at: "\(place).port", in: 1...65535)
         guard let host, let port else { return nil }
         return NodeAddress(host: host, port: port)
+    }
+
+    private mutating func zone(_ node: JSONValue, at place: String) -> String? {
+        guard case .object(let members) = node, let value = fields(["zone"], of: members, at: place + ".")["zone"],
+            let zone = string(value, at: "\(place).zone")
+        else { return nil }
+        check(zone, called: "zone", allowsSpace: true, at: "\(place).zone")
+        return zone
     }
 
     private typealias Shards = (members: [[String]], unnamed: [Int])

@@ -49,7 +49,7 @@ def valid():
     yield valid_map("no node at all", text(nodes=""), 4, {}, {})
     yield valid_map(
         "members that no rule names are skipped",
-        text(more=',"comment":[{"a":null}],"Epoch":"x"', nodes='"n1":{"address":"h","port":1,"zone":7}'),
+        text(more=',"comment":[{"a":null}],"Epoch":"x"', nodes='"n1":{"address":"h","port":1,"rack":7}'),
         4,
         one,
         {},
