@@ -15,11 +15,11 @@ extension Node {
 
     func statusWithoutShards(now: MonotonicTime) -> GetStatusResponse {
         let statusInputs = info.statusInputs.withLock { $0 }
-        let (epoch, problems, notices) = replication.withLock { ($0.epoch, $0.problems, $0.notices) }
+        let problems = problems
         var status = GetStatusResponse(
             node: name,
             serverVersion: info.serverVersion,
-            mapEpoch: epoch,
+            mapEpoch: mapEpoch,
             shardCount: shardCount,
             uptimeMilliseconds: now.milliseconds(since: info.startedAt),
             memoryBytes: UInt64(pool.allocatedBytes),
@@ -28,12 +28,23 @@ extension Node {
             isDraining: statusInputs.isDraining,
             cluster: cluster.name,
             registry: info.registry,
-            problems: [statusInputs.registryProblem, diskProblem].compactMap(\.self) + statusInputs.securityProblems
-                + problems,
-            notices: notices
+            problems: problems.filter { $0.severity != .notice }.map(\.text) + statusInputs.securityProblems,
+            notices: problems.filter { $0.severity == .notice }.map(\.text)
         )
         status.connections = statusInputs.connections
         return status
+    }
+
+    /// The problems that this node knows by itself, in the order of `shardkv status`.
+    package var problems: [Problem] {
+        let found = info.statusInputs.withLock { $0.problems }.sorted { $0.key < $1.key }.flatMap(\.value)
+        return (found + [diskProblem].compactMap(\.self) + replication.withLock { $0.problems }).merged
+    }
+
+    /// Replaces the problems that one part of the process has found.
+    /// - Parameter source: names that part, such as `registry`.
+    package func setProblems(_ problems: [Problem], from source: String) {
+        info.statusInputs.withLock { $0.problems[source] = problems }
     }
 
     package func setSecurityProblems(_ problems: [String]) {

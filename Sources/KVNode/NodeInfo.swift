@@ -11,7 +11,8 @@ final class NodeInfo: Sendable {
         /// What an operator has to do about certificates and tokens.
         var securityProblems: [String] = []
         var isDraining = false
-        var registryProblem: String?
+        /// By the part of the process that found them.
+        var problems: [String: [Problem]] = [:]
         var connections = ConnectionUsage()
     }
 

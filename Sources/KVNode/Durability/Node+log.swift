@@ -59,18 +59,17 @@ extension Node {
         return max(retention + checkpoint, behind + Self.maxDiskLag)
     }
 
-    /// What is wrong with the disk, in words; nil = nothing.
-    var diskProblem: String? {
+    /// What is wrong with the disk; nil = nothing.
+    var diskProblem: Problem? {
         guard let log else { return nil }
         let shortage = log.shortage.withLock { $0 }.map {
-            "the disk of \(name) has no room for a checkpoint of \($0.bytes >> 20 + 1) MiB: make room, but remove none of its files"
+            Problem.diskLacksRoom(at: name, checkpointBytes: Int($0.bytes))
         }
         switch log.records.state {
-        case .healthy: return isDiskStalled(log) ? "the disk of \(name) is \(diskDelay(log) / 1000) s behind" : shortage
-        case .incomplete(let reason):
-            return shortage ?? "the disk of \(name) lacks records (\(reason)); the next checkpoint repairs that"
-        case .full: return "the disk of \(name) is full: durable writes are refused; make room"
-        case .failed(let reason): return "the disk of \(name) fails, and durable writes are refused: \(reason)"
+        case .healthy: return isDiskStalled(log) ? .diskStalls(at: name, seconds: diskDelay(log) / 1000) : shortage
+        case .incomplete(let reason): return shortage ?? .diskLacksRecords(at: name, reason)
+        case .full: return .diskFull(at: name)
+        case .failed(let reason): return .diskFails(at: name, reason)
         }
     }
 

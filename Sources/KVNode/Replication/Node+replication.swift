@@ -55,8 +55,7 @@ extension Node {
 
     /// Why the registry can't be read, for the status; nil = it can.
     package func setRegistryFailure(_ message: String?) {
-        let problem = message.map { "the registry fails, so no shard can change its nodes: \($0)" }
-        info.statusInputs.withLock { $0.registryProblem = problem }
+        setProblems(message.map { [.registryFails(at: name, $0)] } ?? [], from: "registry")
     }
 
     /// S2, S7: takes on the views that a primary sends.

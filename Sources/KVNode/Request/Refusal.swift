@@ -69,7 +69,7 @@ enum Refusal {
         case .diskFails:
             RPCError(
                 .resourceExhausted,
-                node.diskProblem ?? "the disk takes no durable writes now",
+                node.diskProblem?.text ?? "the disk takes no durable writes now",
                 reason: .overloaded,
                 retryAfterMilliseconds: 1000
             )
