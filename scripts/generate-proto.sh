@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Remakes the C sources of the files in proto/ with protoc-c, and the description for gRPC clients that have no stubs.
+# Remakes the C sources of the files in proto/ with protoc-c, the Swift values of kv.proto, and the description for
+# gRPC clients that have no stubs.
 #
-#   scripts/generate-proto.sh           writes Sources/CKeyValueProto, Sources/CGRPCProto and Sources/KVGRPC/Resources
+#   scripts/generate-proto.sh           writes CKeyValueProto, CGRPCProto, KVWire/Generated and KVGRPC/Resources
 #   scripts/generate-proto.sh --check   changes nothing; fails if what is committed differs
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
@@ -21,8 +22,10 @@ protoc-c --proto_path=proto --c_out="$output" kv.proto
 protoc-c --proto_path=proto/grpc --c_out="$output" standard.proto
 protoc-c --proto_path=proto/grpc/health/v1 --c_out="$output" health.proto
 protoc --proto_path=proto --descriptor_set_out="$output/services.protoset" kv.proto grpc/health/v1/health.proto
+python3 scripts/generate-swift.py proto/kv.proto "$output"
 
 for file in Sources/CKeyValueProto/{include/kv.pb-c.h,kv.pb-c.c} Sources/KVGRPC/Resources/services.protoset \
+    Sources/KVWire/Generated/{Enums,Messages,Methods}.swift \
     Sources/CGRPCProto/{include/{health,standard}.pb-c.h,{health,standard}.pb-c.c}; do
     made=$output/$(basename "$file")
     if [ "${1:-}" = --check ]; then

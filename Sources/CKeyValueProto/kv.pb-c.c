@@ -142,6 +142,51 @@ void   kv__call_id__free_unpacked
   assert(message->base.descriptor == &kv__call_id__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__condition__init
+                     (Kv__Condition         *message)
+{
+  static const Kv__Condition init_value = KV__CONDITION__INIT;
+  *message = init_value;
+}
+size_t kv__condition__get_packed_size
+                     (const Kv__Condition *message)
+{
+  assert(message->base.descriptor == &kv__condition__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__condition__pack
+                     (const Kv__Condition *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__condition__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__condition__pack_to_buffer
+                     (const Kv__Condition *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__condition__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__Condition *
+       kv__condition__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__Condition *)
+     protobuf_c_message_unpack (&kv__condition__descriptor,
+                                allocator, len, data);
+}
+void   kv__condition__free_unpacked
+                     (Kv__Condition *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__condition__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__set_request__init
                      (Kv__SetRequest         *message)
 {
@@ -230,6 +275,51 @@ void   kv__set_response__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &kv__set_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__write_response__init
+                     (Kv__WriteResponse         *message)
+{
+  static const Kv__WriteResponse init_value = KV__WRITE_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__write_response__get_packed_size
+                     (const Kv__WriteResponse *message)
+{
+  assert(message->base.descriptor == &kv__write_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__write_response__pack
+                     (const Kv__WriteResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__write_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__write_response__pack_to_buffer
+                     (const Kv__WriteResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__write_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__WriteResponse *
+       kv__write_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__WriteResponse *)
+     protobuf_c_message_unpack (&kv__write_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__write_response__free_unpacked
+                     (Kv__WriteResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__write_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   kv__replicate_set_response__init
@@ -365,6 +455,390 @@ void   kv__delete_response__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &kv__delete_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__increment_request__init
+                     (Kv__IncrementRequest         *message)
+{
+  static const Kv__IncrementRequest init_value = KV__INCREMENT_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__increment_request__get_packed_size
+                     (const Kv__IncrementRequest *message)
+{
+  assert(message->base.descriptor == &kv__increment_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__increment_request__pack
+                     (const Kv__IncrementRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__increment_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__increment_request__pack_to_buffer
+                     (const Kv__IncrementRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__increment_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__IncrementRequest *
+       kv__increment_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__IncrementRequest *)
+     protobuf_c_message_unpack (&kv__increment_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__increment_request__free_unpacked
+                     (Kv__IncrementRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__increment_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__touch_request__init
+                     (Kv__TouchRequest         *message)
+{
+  static const Kv__TouchRequest init_value = KV__TOUCH_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__touch_request__get_packed_size
+                     (const Kv__TouchRequest *message)
+{
+  assert(message->base.descriptor == &kv__touch_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__touch_request__pack
+                     (const Kv__TouchRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__touch_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__touch_request__pack_to_buffer
+                     (const Kv__TouchRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__touch_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__TouchRequest *
+       kv__touch_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__TouchRequest *)
+     protobuf_c_message_unpack (&kv__touch_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__touch_request__free_unpacked
+                     (Kv__TouchRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__touch_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__transact_request__check__init
+                     (Kv__TransactRequest__Check         *message)
+{
+  static const Kv__TransactRequest__Check init_value = KV__TRANSACT_REQUEST__CHECK__INIT;
+  *message = init_value;
+}
+void   kv__transact_request__operation__init
+                     (Kv__TransactRequest__Operation         *message)
+{
+  static const Kv__TransactRequest__Operation init_value = KV__TRANSACT_REQUEST__OPERATION__INIT;
+  *message = init_value;
+}
+void   kv__transact_request__init
+                     (Kv__TransactRequest         *message)
+{
+  static const Kv__TransactRequest init_value = KV__TRANSACT_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__transact_request__get_packed_size
+                     (const Kv__TransactRequest *message)
+{
+  assert(message->base.descriptor == &kv__transact_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__transact_request__pack
+                     (const Kv__TransactRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__transact_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__transact_request__pack_to_buffer
+                     (const Kv__TransactRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__transact_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__TransactRequest *
+       kv__transact_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__TransactRequest *)
+     protobuf_c_message_unpack (&kv__transact_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__transact_request__free_unpacked
+                     (Kv__TransactRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__transact_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__lock_request__init
+                     (Kv__LockRequest         *message)
+{
+  static const Kv__LockRequest init_value = KV__LOCK_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__lock_request__get_packed_size
+                     (const Kv__LockRequest *message)
+{
+  assert(message->base.descriptor == &kv__lock_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__lock_request__pack
+                     (const Kv__LockRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__lock_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__lock_request__pack_to_buffer
+                     (const Kv__LockRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__lock_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__LockRequest *
+       kv__lock_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__LockRequest *)
+     protobuf_c_message_unpack (&kv__lock_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__lock_request__free_unpacked
+                     (Kv__LockRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__lock_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__scan_request__init
+                     (Kv__ScanRequest         *message)
+{
+  static const Kv__ScanRequest init_value = KV__SCAN_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__scan_request__get_packed_size
+                     (const Kv__ScanRequest *message)
+{
+  assert(message->base.descriptor == &kv__scan_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__scan_request__pack
+                     (const Kv__ScanRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__scan_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__scan_request__pack_to_buffer
+                     (const Kv__ScanRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__scan_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ScanRequest *
+       kv__scan_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ScanRequest *)
+     protobuf_c_message_unpack (&kv__scan_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__scan_request__free_unpacked
+                     (Kv__ScanRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__scan_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__scan_response__item__init
+                     (Kv__ScanResponse__Item         *message)
+{
+  static const Kv__ScanResponse__Item init_value = KV__SCAN_RESPONSE__ITEM__INIT;
+  *message = init_value;
+}
+void   kv__scan_response__init
+                     (Kv__ScanResponse         *message)
+{
+  static const Kv__ScanResponse init_value = KV__SCAN_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__scan_response__get_packed_size
+                     (const Kv__ScanResponse *message)
+{
+  assert(message->base.descriptor == &kv__scan_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__scan_response__pack
+                     (const Kv__ScanResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__scan_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__scan_response__pack_to_buffer
+                     (const Kv__ScanResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__scan_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ScanResponse *
+       kv__scan_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ScanResponse *)
+     protobuf_c_message_unpack (&kv__scan_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__scan_response__free_unpacked
+                     (Kv__ScanResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__scan_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__watch_request__init
+                     (Kv__WatchRequest         *message)
+{
+  static const Kv__WatchRequest init_value = KV__WATCH_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__watch_request__get_packed_size
+                     (const Kv__WatchRequest *message)
+{
+  assert(message->base.descriptor == &kv__watch_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__watch_request__pack
+                     (const Kv__WatchRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__watch_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__watch_request__pack_to_buffer
+                     (const Kv__WatchRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__watch_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__WatchRequest *
+       kv__watch_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__WatchRequest *)
+     protobuf_c_message_unpack (&kv__watch_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__watch_request__free_unpacked
+                     (Kv__WatchRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__watch_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__watch_response__change__init
+                     (Kv__WatchResponse__Change         *message)
+{
+  static const Kv__WatchResponse__Change init_value = KV__WATCH_RESPONSE__CHANGE__INIT;
+  *message = init_value;
+}
+void   kv__watch_response__init
+                     (Kv__WatchResponse         *message)
+{
+  static const Kv__WatchResponse init_value = KV__WATCH_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__watch_response__get_packed_size
+                     (const Kv__WatchResponse *message)
+{
+  assert(message->base.descriptor == &kv__watch_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__watch_response__pack
+                     (const Kv__WatchResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__watch_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__watch_response__pack_to_buffer
+                     (const Kv__WatchResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__watch_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__WatchResponse *
+       kv__watch_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__WatchResponse *)
+     protobuf_c_message_unpack (&kv__watch_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__watch_response__free_unpacked
+                     (Kv__WatchResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__watch_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   kv__raise_versions_request__init
@@ -1922,7 +2396,84 @@ const ProtobufCMessageDescriptor kv__call_id__descriptor =
   (ProtobufCMessageInit) kv__call_id__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[9] =
+static const ProtobufCFieldDescriptor kv__condition__field_descriptors[4] =
+{
+  {
+    "absent",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    offsetof(Kv__Condition, test_case),
+    offsetof(Kv__Condition, absent),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "present",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    offsetof(Kv__Condition, test_case),
+    offsetof(Kv__Condition, present),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Kv__Condition, test_case),
+    offsetof(Kv__Condition, version),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "value",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Kv__Condition, test_case),
+    offsetof(Kv__Condition, value),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__condition__field_indices_by_name[] = {
+  0,   /* field[0] = absent */
+  1,   /* field[1] = present */
+  3,   /* field[3] = value */
+  2,   /* field[2] = version */
+};
+static const ProtobufCIntRange kv__condition__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__condition__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.Condition",
+  "Condition",
+  "Kv__Condition",
+  "kv",
+  sizeof(Kv__Condition),
+  4,
+  kv__condition__field_descriptors,
+  kv__condition__field_indices_by_name,
+  1,  kv__condition__number_ranges,
+  (ProtobufCMessageInit) kv__condition__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[10] =
 {
   {
     "key",
@@ -1997,25 +2548,13 @@ static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[9] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "if_version",
+    "condition",
     7,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, if_version),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "if_absent",
-    8,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, if_absent),
-    NULL,
+    offsetof(Kv__SetRequest, condition),
+    &kv__condition__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2032,22 +2571,48 @@ static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[9] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_old_value",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__SetRequest, with_old_value),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "keep_ttl",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__SetRequest, keep_ttl),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__set_request__field_indices_by_name[] = {
   4,   /* field[4] = call */
+  6,   /* field[6] = condition */
   5,   /* field[5] = durability */
-  7,   /* field[7] = if_absent */
-  6,   /* field[6] = if_version */
+  9,   /* field[9] = keep_ttl */
   0,   /* field[0] = key */
   2,   /* field[2] = ttl_ms */
   1,   /* field[1] = value */
   3,   /* field[3] = view */
-  8,   /* field[8] = with_version */
+  8,   /* field[8] = with_old_value */
+  7,   /* field[7] = with_version */
 };
-static const ProtobufCIntRange kv__set_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__set_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 9, 7 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor kv__set_request__descriptor =
 {
@@ -2057,14 +2622,14 @@ const ProtobufCMessageDescriptor kv__set_request__descriptor =
   "Kv__SetRequest",
   "kv",
   sizeof(Kv__SetRequest),
-  9,
+  10,
   kv__set_request__field_descriptors,
   kv__set_request__field_indices_by_name,
-  1,  kv__set_request__number_ranges,
+  2,  kv__set_request__number_ranges,
   (ProtobufCMessageInit) kv__set_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__set_response__field_descriptors[2] =
+static const ProtobufCFieldDescriptor kv__set_response__field_descriptors[4] =
 {
   {
     "condition_failed",
@@ -2090,15 +2655,41 @@ static const ProtobufCFieldDescriptor kv__set_response__field_descriptors[2] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "was_found",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__SetResponse, was_found),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "value",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__SetResponse, value),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__set_response__field_indices_by_name[] = {
   0,   /* field[0] = condition_failed */
+  3,   /* field[3] = value */
   1,   /* field[1] = version */
+  2,   /* field[2] = was_found */
 };
 static const ProtobufCIntRange kv__set_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__set_response__descriptor =
 {
@@ -2108,11 +2699,140 @@ const ProtobufCMessageDescriptor kv__set_response__descriptor =
   "Kv__SetResponse",
   "kv",
   sizeof(Kv__SetResponse),
-  2,
+  4,
   kv__set_response__field_descriptors,
   kv__set_response__field_indices_by_name,
   1,  kv__set_response__number_ranges,
   (ProtobufCMessageInit) kv__set_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__write_response__field_descriptors[8] =
+{
+  {
+    "condition_failed",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WriteResponse, condition_failed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WriteResponse, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "was_found",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WriteResponse, was_found),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "value",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WriteResponse, value),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "counter",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_SINT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WriteResponse, counter),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ttl_ms_remaining",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WriteResponse, ttl_ms_remaining),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "results",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__WriteResponse, n_results),
+    offsetof(Kv__WriteResponse, results),
+    &kv__write_response__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ticket",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WriteResponse, ticket),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__write_response__field_indices_by_name[] = {
+  0,   /* field[0] = condition_failed */
+  4,   /* field[4] = counter */
+  6,   /* field[6] = results */
+  7,   /* field[7] = ticket */
+  5,   /* field[5] = ttl_ms_remaining */
+  3,   /* field[3] = value */
+  1,   /* field[1] = version */
+  2,   /* field[2] = was_found */
+};
+static const ProtobufCIntRange kv__write_response__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 8 }
+};
+const ProtobufCMessageDescriptor kv__write_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.WriteResponse",
+  "WriteResponse",
+  "Kv__WriteResponse",
+  "kv",
+  sizeof(Kv__WriteResponse),
+  8,
+  kv__write_response__field_descriptors,
+  kv__write_response__field_indices_by_name,
+  1,  kv__write_response__number_ranges,
+  (ProtobufCMessageInit) kv__write_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__replicate_set_response__field_descriptors[1] =
@@ -2153,7 +2873,7 @@ const ProtobufCMessageDescriptor kv__replicate_set_response__descriptor =
   (ProtobufCMessageInit) kv__replicate_set_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[6] =
 {
   {
     "key",
@@ -2204,12 +2924,24 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[5] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "if_version",
+    "condition",
     5,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Kv__DeleteRequest, if_version),
+    offsetof(Kv__DeleteRequest, condition),
+    &kv__condition__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_old_value",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DeleteRequest, with_old_value),
     NULL,
     NULL,
     0,             /* flags */
@@ -2218,15 +2950,16 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[5] =
 };
 static const unsigned kv__delete_request__field_indices_by_name[] = {
   2,   /* field[2] = call */
+  4,   /* field[4] = condition */
   3,   /* field[3] = durability */
-  4,   /* field[4] = if_version */
   0,   /* field[0] = key */
   1,   /* field[1] = view */
+  5,   /* field[5] = with_old_value */
 };
 static const ProtobufCIntRange kv__delete_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor kv__delete_request__descriptor =
 {
@@ -2236,14 +2969,14 @@ const ProtobufCMessageDescriptor kv__delete_request__descriptor =
   "Kv__DeleteRequest",
   "kv",
   sizeof(Kv__DeleteRequest),
-  5,
+  6,
   kv__delete_request__field_descriptors,
   kv__delete_request__field_indices_by_name,
   1,  kv__delete_request__number_ranges,
   (ProtobufCMessageInit) kv__delete_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__delete_response__field_descriptors[2] =
+static const ProtobufCFieldDescriptor kv__delete_response__field_descriptors[4] =
 {
   {
     "condition_failed",
@@ -2269,15 +3002,41 @@ static const ProtobufCFieldDescriptor kv__delete_response__field_descriptors[2] 
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "was_found",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DeleteResponse, was_found),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "value",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DeleteResponse, value),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__delete_response__field_indices_by_name[] = {
   0,   /* field[0] = condition_failed */
+  3,   /* field[3] = value */
   1,   /* field[1] = version */
+  2,   /* field[2] = was_found */
 };
 static const ProtobufCIntRange kv__delete_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__delete_response__descriptor =
 {
@@ -2287,11 +3046,1104 @@ const ProtobufCMessageDescriptor kv__delete_response__descriptor =
   "Kv__DeleteResponse",
   "kv",
   sizeof(Kv__DeleteResponse),
-  2,
+  4,
   kv__delete_response__field_descriptors,
   kv__delete_response__field_indices_by_name,
   1,  kv__delete_response__number_ranges,
   (ProtobufCMessageInit) kv__delete_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__increment_request__field_descriptors[7] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__IncrementRequest, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "amount",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_SINT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__IncrementRequest, amount),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ttl_ms",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__IncrementRequest, ttl_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "view",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__IncrementRequest, view),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "call",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__IncrementRequest, call),
+    &kv__call_id__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "durability",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Kv__IncrementRequest, durability),
+    &kv__durability__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "limit",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_SINT64,
+    offsetof(Kv__IncrementRequest, bound_case),
+    offsetof(Kv__IncrementRequest, limit),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__increment_request__field_indices_by_name[] = {
+  1,   /* field[1] = amount */
+  4,   /* field[4] = call */
+  5,   /* field[5] = durability */
+  0,   /* field[0] = key */
+  6,   /* field[6] = limit */
+  2,   /* field[2] = ttl_ms */
+  3,   /* field[3] = view */
+};
+static const ProtobufCIntRange kv__increment_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor kv__increment_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.IncrementRequest",
+  "IncrementRequest",
+  "Kv__IncrementRequest",
+  "kv",
+  sizeof(Kv__IncrementRequest),
+  7,
+  kv__increment_request__field_descriptors,
+  kv__increment_request__field_indices_by_name,
+  1,  kv__increment_request__number_ranges,
+  (ProtobufCMessageInit) kv__increment_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__touch_request__field_descriptors[7] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TouchRequest, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_value",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TouchRequest, with_value),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ttl_ms",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TouchRequest, ttl_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "view",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TouchRequest, view),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "call",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TouchRequest, call),
+    &kv__call_id__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "durability",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TouchRequest, durability),
+    &kv__durability__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "condition",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TouchRequest, condition),
+    &kv__condition__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__touch_request__field_indices_by_name[] = {
+  4,   /* field[4] = call */
+  6,   /* field[6] = condition */
+  5,   /* field[5] = durability */
+  0,   /* field[0] = key */
+  2,   /* field[2] = ttl_ms */
+  3,   /* field[3] = view */
+  1,   /* field[1] = with_value */
+};
+static const ProtobufCIntRange kv__touch_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor kv__touch_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.TouchRequest",
+  "TouchRequest",
+  "Kv__TouchRequest",
+  "kv",
+  sizeof(Kv__TouchRequest),
+  7,
+  kv__touch_request__field_descriptors,
+  kv__touch_request__field_indices_by_name,
+  1,  kv__touch_request__number_ranges,
+  (ProtobufCMessageInit) kv__touch_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__transact_request__check__field_descriptors[2] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TransactRequest__Check, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "condition",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TransactRequest__Check, condition),
+    &kv__condition__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__transact_request__check__field_indices_by_name[] = {
+  1,   /* field[1] = condition */
+  0,   /* field[0] = key */
+};
+static const ProtobufCIntRange kv__transact_request__check__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__transact_request__check__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.TransactRequest.Check",
+  "Check",
+  "Kv__TransactRequest__Check",
+  "kv",
+  sizeof(Kv__TransactRequest__Check),
+  2,
+  kv__transact_request__check__field_descriptors,
+  kv__transact_request__check__field_indices_by_name,
+  1,  kv__transact_request__check__number_ranges,
+  (ProtobufCMessageInit) kv__transact_request__check__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__transact_request__operation__field_descriptors[5] =
+{
+  {
+    "get",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__TransactRequest__Operation, request_case),
+    offsetof(Kv__TransactRequest__Operation, get),
+    &kv__get_request__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "set",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__TransactRequest__Operation, request_case),
+    offsetof(Kv__TransactRequest__Operation, set),
+    &kv__set_request__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "delete",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__TransactRequest__Operation, request_case),
+    offsetof(Kv__TransactRequest__Operation, delete_),
+    &kv__delete_request__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "increment",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__TransactRequest__Operation, request_case),
+    offsetof(Kv__TransactRequest__Operation, increment),
+    &kv__increment_request__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "touch",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__TransactRequest__Operation, request_case),
+    offsetof(Kv__TransactRequest__Operation, touch),
+    &kv__touch_request__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__transact_request__operation__field_indices_by_name[] = {
+  2,   /* field[2] = delete */
+  0,   /* field[0] = get */
+  3,   /* field[3] = increment */
+  1,   /* field[1] = set */
+  4,   /* field[4] = touch */
+};
+static const ProtobufCIntRange kv__transact_request__operation__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor kv__transact_request__operation__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.TransactRequest.Operation",
+  "Operation",
+  "Kv__TransactRequest__Operation",
+  "kv",
+  sizeof(Kv__TransactRequest__Operation),
+  5,
+  kv__transact_request__operation__field_descriptors,
+  kv__transact_request__operation__field_indices_by_name,
+  1,  kv__transact_request__operation__number_ranges,
+  (ProtobufCMessageInit) kv__transact_request__operation__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__transact_request__field_descriptors[6] =
+{
+  {
+    "checks",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__TransactRequest, n_checks),
+    offsetof(Kv__TransactRequest, checks),
+    &kv__transact_request__check__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "then",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__TransactRequest, n_then),
+    offsetof(Kv__TransactRequest, then),
+    &kv__transact_request__operation__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "otherwise",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__TransactRequest, n_otherwise),
+    offsetof(Kv__TransactRequest, otherwise),
+    &kv__transact_request__operation__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "view",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TransactRequest, view),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "call",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TransactRequest, call),
+    &kv__call_id__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "durability",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TransactRequest, durability),
+    &kv__durability__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__transact_request__field_indices_by_name[] = {
+  4,   /* field[4] = call */
+  0,   /* field[0] = checks */
+  5,   /* field[5] = durability */
+  2,   /* field[2] = otherwise */
+  1,   /* field[1] = then */
+  3,   /* field[3] = view */
+};
+static const ProtobufCIntRange kv__transact_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor kv__transact_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.TransactRequest",
+  "TransactRequest",
+  "Kv__TransactRequest",
+  "kv",
+  sizeof(Kv__TransactRequest),
+  6,
+  kv__transact_request__field_descriptors,
+  kv__transact_request__field_indices_by_name,
+  1,  kv__transact_request__number_ranges,
+  (ProtobufCMessageInit) kv__transact_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[8] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LockRequest, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "owner",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LockRequest, owner),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ttl_ms",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LockRequest, ttl_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "view",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LockRequest, view),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "call",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LockRequest, call),
+    &kv__call_id__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "durability",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LockRequest, durability),
+    &kv__durability__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "wait_ms",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LockRequest, wait_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ticket",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LockRequest, ticket),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__lock_request__field_indices_by_name[] = {
+  4,   /* field[4] = call */
+  5,   /* field[5] = durability */
+  0,   /* field[0] = key */
+  1,   /* field[1] = owner */
+  7,   /* field[7] = ticket */
+  2,   /* field[2] = ttl_ms */
+  3,   /* field[3] = view */
+  6,   /* field[6] = wait_ms */
+};
+static const ProtobufCIntRange kv__lock_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 8 }
+};
+const ProtobufCMessageDescriptor kv__lock_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.LockRequest",
+  "LockRequest",
+  "Kv__LockRequest",
+  "kv",
+  sizeof(Kv__LockRequest),
+  8,
+  kv__lock_request__field_descriptors,
+  kv__lock_request__field_indices_by_name,
+  1,  kv__lock_request__number_ranges,
+  (ProtobufCMessageInit) kv__lock_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[4] =
+{
+  {
+    "prefix",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanRequest, prefix),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "page_token",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanRequest, page_token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "keys_only",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanRequest, keys_only),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "max_page_bytes",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanRequest, max_page_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__scan_request__field_indices_by_name[] = {
+  2,   /* field[2] = keys_only */
+  3,   /* field[3] = max_page_bytes */
+  1,   /* field[1] = page_token */
+  0,   /* field[0] = prefix */
+};
+static const ProtobufCIntRange kv__scan_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__scan_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ScanRequest",
+  "ScanRequest",
+  "Kv__ScanRequest",
+  "kv",
+  sizeof(Kv__ScanRequest),
+  4,
+  kv__scan_request__field_descriptors,
+  kv__scan_request__field_indices_by_name,
+  1,  kv__scan_request__number_ranges,
+  (ProtobufCMessageInit) kv__scan_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__scan_response__item__field_descriptors[5] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanResponse__Item, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "value",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanResponse__Item, value),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ttl_ms_remaining",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanResponse__Item, ttl_ms_remaining),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanResponse__Item, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "value_bytes",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanResponse__Item, value_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__scan_response__item__field_indices_by_name[] = {
+  0,   /* field[0] = key */
+  2,   /* field[2] = ttl_ms_remaining */
+  1,   /* field[1] = value */
+  4,   /* field[4] = value_bytes */
+  3,   /* field[3] = version */
+};
+static const ProtobufCIntRange kv__scan_response__item__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor kv__scan_response__item__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ScanResponse.Item",
+  "Item",
+  "Kv__ScanResponse__Item",
+  "kv",
+  sizeof(Kv__ScanResponse__Item),
+  5,
+  kv__scan_response__item__field_descriptors,
+  kv__scan_response__item__field_indices_by_name,
+  1,  kv__scan_response__item__number_ranges,
+  (ProtobufCMessageInit) kv__scan_response__item__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__scan_response__field_descriptors[3] =
+{
+  {
+    "items",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__ScanResponse, n_items),
+    offsetof(Kv__ScanResponse, items),
+    &kv__scan_response__item__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "next_page_token",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanResponse, next_page_token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "next_shard",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanResponse, next_shard),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__scan_response__field_indices_by_name[] = {
+  0,   /* field[0] = items */
+  1,   /* field[1] = next_page_token */
+  2,   /* field[2] = next_shard */
+};
+static const ProtobufCIntRange kv__scan_response__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__scan_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ScanResponse",
+  "ScanResponse",
+  "Kv__ScanResponse",
+  "kv",
+  sizeof(Kv__ScanResponse),
+  3,
+  kv__scan_response__field_descriptors,
+  kv__scan_response__field_indices_by_name,
+  1,  kv__scan_response__number_ranges,
+  (ProtobufCMessageInit) kv__scan_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__watch_request__field_descriptors[6] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchRequest, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_prefix",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchRequest, is_prefix),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "cursor",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchRequest, cursor),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "after",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchRequest, after),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_existing",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchRequest, with_existing),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "wait_ms",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchRequest, wait_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__watch_request__field_indices_by_name[] = {
+  3,   /* field[3] = after */
+  2,   /* field[2] = cursor */
+  1,   /* field[1] = is_prefix */
+  0,   /* field[0] = key */
+  5,   /* field[5] = wait_ms */
+  4,   /* field[4] = with_existing */
+};
+static const ProtobufCIntRange kv__watch_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor kv__watch_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.WatchRequest",
+  "WatchRequest",
+  "Kv__WatchRequest",
+  "kv",
+  sizeof(Kv__WatchRequest),
+  6,
+  kv__watch_request__field_descriptors,
+  kv__watch_request__field_indices_by_name,
+  1,  kv__watch_request__number_ranges,
+  (ProtobufCMessageInit) kv__watch_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__watch_response__change__field_descriptors[5] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchResponse__Change, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "value",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchResponse__Change, value),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ttl_ms_remaining",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchResponse__Change, ttl_ms_remaining),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchResponse__Change, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "deleted",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchResponse__Change, deleted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__watch_response__change__field_indices_by_name[] = {
+  4,   /* field[4] = deleted */
+  0,   /* field[0] = key */
+  2,   /* field[2] = ttl_ms_remaining */
+  1,   /* field[1] = value */
+  3,   /* field[3] = version */
+};
+static const ProtobufCIntRange kv__watch_response__change__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor kv__watch_response__change__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.WatchResponse.Change",
+  "Change",
+  "Kv__WatchResponse__Change",
+  "kv",
+  sizeof(Kv__WatchResponse__Change),
+  5,
+  kv__watch_response__change__field_descriptors,
+  kv__watch_response__change__field_indices_by_name,
+  1,  kv__watch_response__change__number_ranges,
+  (ProtobufCMessageInit) kv__watch_response__change__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__watch_response__field_descriptors[3] =
+{
+  {
+    "changes",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__WatchResponse, n_changes),
+    offsetof(Kv__WatchResponse, changes),
+    &kv__watch_response__change__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "cursor",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchResponse, cursor),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "begin_again",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchResponse, begin_again),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__watch_response__field_indices_by_name[] = {
+  2,   /* field[2] = begin_again */
+  0,   /* field[0] = changes */
+  1,   /* field[1] = cursor */
+};
+static const ProtobufCIntRange kv__watch_response__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__watch_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.WatchResponse",
+  "WatchResponse",
+  "Kv__WatchResponse",
+  "kv",
+  sizeof(Kv__WatchResponse),
+  3,
+  kv__watch_response__field_descriptors,
+  kv__watch_response__field_indices_by_name,
+  1,  kv__watch_response__number_ranges,
+  (ProtobufCMessageInit) kv__watch_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__raise_versions_request__field_descriptors[2] =
@@ -4768,7 +6620,7 @@ const ProtobufCEnumDescriptor kv__shard_state__descriptor =
   kv__shard_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor kv__kv__method_descriptors[11] =
+static const ProtobufCMethodDescriptor kv__kv__method_descriptors[17] =
 {
   { "Get", &kv__get_request__descriptor, &kv__get_response__descriptor },
   { "Set", &kv__set_request__descriptor, &kv__set_response__descriptor },
@@ -4781,6 +6633,12 @@ static const ProtobufCMethodDescriptor kv__kv__method_descriptors[11] =
   { "Authenticate", &kv__authenticate_request__descriptor, &kv__authenticate_response__descriptor },
   { "ReplicateSet", &kv__set_request__descriptor, &kv__replicate_set_response__descriptor },
   { "RaiseVersions", &kv__raise_versions_request__descriptor, &kv__raise_versions_response__descriptor },
+  { "Increment", &kv__increment_request__descriptor, &kv__write_response__descriptor },
+  { "Touch", &kv__touch_request__descriptor, &kv__write_response__descriptor },
+  { "Transact", &kv__transact_request__descriptor, &kv__write_response__descriptor },
+  { "Lock", &kv__lock_request__descriptor, &kv__write_response__descriptor },
+  { "Scan", &kv__scan_request__descriptor, &kv__scan_response__descriptor },
+  { "Watch", &kv__watch_request__descriptor, &kv__watch_response__descriptor },
 };
 const unsigned kv__kv__method_indices_by_name[] = {
   8,        /* Authenticate */
@@ -4790,10 +6648,16 @@ const unsigned kv__kv__method_indices_by_name[] = {
   5,        /* GetShardMap */
   4,        /* GetStatus */
   6,        /* GetView */
+  11,        /* Increment */
+  14,        /* Lock */
   10,        /* RaiseVersions */
   7,        /* Recover */
   9,        /* ReplicateSet */
-  1         /* Set */
+  15,        /* Scan */
+  1,        /* Set */
+  12,        /* Touch */
+  13,        /* Transact */
+  16         /* Watch */
 };
 const ProtobufCServiceDescriptor kv__kv__descriptor =
 {
@@ -4802,7 +6666,7 @@ const ProtobufCServiceDescriptor kv__kv__descriptor =
   "Kv",
   "Kv__Kv",
   "kv",
-  11,
+  17,
   kv__kv__method_descriptors,
   kv__kv__method_indices_by_name
 };
@@ -4893,6 +6757,54 @@ void kv__kv__raise_versions(ProtobufCService *service,
 {
   assert(service->descriptor == &kv__kv__descriptor);
   service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__increment(ProtobufCService *service,
+                       const Kv__IncrementRequest *input,
+                       Kv__WriteResponse_Closure closure,
+                       void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__touch(ProtobufCService *service,
+                   const Kv__TouchRequest *input,
+                   Kv__WriteResponse_Closure closure,
+                   void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__transact(ProtobufCService *service,
+                      const Kv__TransactRequest *input,
+                      Kv__WriteResponse_Closure closure,
+                      void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__lock(ProtobufCService *service,
+                  const Kv__LockRequest *input,
+                  Kv__WriteResponse_Closure closure,
+                  void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__scan(ProtobufCService *service,
+                  const Kv__ScanRequest *input,
+                  Kv__ScanResponse_Closure closure,
+                  void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__watch(ProtobufCService *service,
+                   const Kv__WatchRequest *input,
+                   Kv__WatchResponse_Closure closure,
+                   void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__kv__init (Kv__Kv_Service *service,
                    Kv__Kv_ServiceDestroy destroy)

@@ -84,7 +84,8 @@ extension ClusterClient {
     /// wait for the disks.
     private func replicates(_ request: some MutationRequest) -> Bool {
         guard replicatesSets, let set = request as? SetRequest else { return false }
-        return set.condition.isNone && !set.withVersion && set.durability != .durable
+        return set.condition == nil && !set.withVersion && !set.withOldValue && !set.keepTTL
+            && set.durability != .durable
     }
 
     /// - Parameter began: in milliseconds.

@@ -83,12 +83,11 @@ struct ColdMethod: Sendable {
     private static let hot: Set<Method> = [.get, .set, .delete, .replicateSet, .passOn, .store]
 
     /// The handler of every method of the generated service descriptors that is not of the hot path. A method without
-    /// one is our bug, found when the first handler is made.
+    /// one is answered with UNIMPLEMENTED.
     static func table() -> [Method: ColdMethod] {
         var table: [Method: ColdMethod] = [:]
         for (method, name) in Method.all where !hot.contains(method) {
-            guard let handler = byName[name] else { preconditionFailure("no handler for \(name) of kv.proto") }
-            table[method] = handler
+            table[method] = byName[name]
         }
         return table
     }

@@ -1,6 +1,6 @@
 internal import CProtobufC
 
-/// Memory that protobuf-c unpacks into: a pointer that only moves forward.
+/// Memory for the C structs that protobuf-c unpacks and packs: a pointer that only moves forward.
 ///
 /// An unpack that does not fit returns nil and leaves `isOverflown` set, which bounds what hostile input can allocate.
 struct Arena {
@@ -79,5 +79,49 @@ struct Arena {
             heapBlock = block.load(as: UnsafeMutableRawPointer?.self)
             block.deallocate()
         }
+    }
+}
+
+/// What the pointers of an outgoing C message point at.
+extension Arena {
+    /// Lends an arena without a limit, which begins on the stack.
+    @inline(__always)
+    static func withRoomForPacking<Result>(_ body: (inout Arena) -> Result) -> Result {
+        withUnsafeTemporaryAllocation(byteCount: 512, alignment: alignment) { block in
+            var arena = Arena(block: block, spareBytes: .max)
+            defer { arena.freeHeapBlocks() }
+            return body(&arena)
+        }
+    }
+
+    @inline(__always)
+    mutating func store<Value>(_ value: Value) -> UnsafeMutablePointer<Value> {
+        let pointer = allocate(Value.self, count: 1)
+        pointer.initialize(to: value)
+        return pointer
+    }
+
+    /// A NUL-terminated copy. What follows a NUL in `string` is not sent.
+    mutating func text(_ string: String) -> UnsafeMutablePointer<CChar> {
+        let count = string.utf8.count + 1
+        let copy = allocate(CChar.self, count: count)
+        string.withCString { copy.initialize(from: $0, count: count) }
+        return copy
+    }
+
+    /// The elements of a repeated field.
+    @inline(__always)
+    mutating func list<Value, Element>(
+        _ values: [Value],
+        _ element: (Value, inout Arena) -> Element
+    ) -> UnsafeMutablePointer<Element> {
+        let array = allocate(Element.self, count: values.count)
+        for (index, value) in values.enumerated() { (array + index).initialize(to: element(value, &self)) }
+        return array
+    }
+
+    @inline(__always)
+    private mutating func allocate<Value>(_ type: Value.Type, count: Int) -> UnsafeMutablePointer<Value> {
+        allocate(count * MemoryLayout<Value>.stride)!.bindMemory(to: type, capacity: count)
     }
 }

@@ -6,8 +6,6 @@ package protocol Message: Sendable {
     var maxEncodedBytes: Int { get }
     /// Writes the message and returns how many bytes it took.
     func encode(to bytes: UnsafeMutableRawPointer) -> Int
-    /// Appends the message to `output`.
-    func append(to output: OutputBuffer)
     /// Decodes a message.
     /// - Throws: an `RPCError` with INVALID_ARGUMENT if the bytes are malformed.
     init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError)
@@ -40,55 +38,54 @@ extension Message {
     }
 }
 
-/// protoc-c's `…__unpack`.
-typealias UnpackFunction<CMessage> = (
-    UnsafeMutablePointer<ProtobufCAllocator>?, Int, UnsafePointer<UInt8>?
-) -> UnsafeMutablePointer<CMessage>?
-
-/// A message that protobuf-c unpacks. On the hot path it packs itself from a C struct on the stack.
-protocol UnpackedMessage: Message {
+/// A message that scripts/generate-swift.py has written: it converts itself from and to its C struct.
+protocol GeneratedMessage: Message {
     associatedtype CMessage
-    static var unpackC: UnpackFunction<CMessage> { get }
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { get }
     init(_ message: CMessage)
+    /// The C struct. It points into the arena and into this value's arrays, so both must outlive it.
+    func cMessage(in arena: inout Arena) -> CMessage
 }
 
-extension UnpackedMessage {
+extension GeneratedMessage {
     package init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError) { self = try Self.unpack(bytes) }
 
     static func unpack(_ bytes: UnsafeRawBufferPointer) throws(RPCError) -> Self {
         let message = Arena.withAllocator(payloadBytes: bytes.count) { allocator in
-            unpackC(allocator, bytes.count, bytes.start).map { Self($0.pointee) }
+            protobuf_c_message_unpack(descriptor, allocator, bytes.count, bytes.start).map {
+                Self(UnsafeRawPointer($0).assumingMemoryBound(to: CMessage.self).pointee)
+            }
         }
         guard let message else { throw RPCError(.invalidArgument, "the payload is not a \(Self.self)") }
         return message
     }
-}
 
-/// A message off the hot path, which is packed from C structs on the heap.
-protocol ConvertedMessage: UnpackedMessage {
-    func message(in builder: MessageBuilder) -> UnsafeMutablePointer<CMessage>
-}
+    package func encode(to bytes: UnsafeMutableRawPointer) -> Int { pack(to: bytes) }
 
-extension ConvertedMessage {
-    package var maxEncodedBytes: Int { withMessage { max(1, protobuf_c_message_get_packed_size($0)) } }
-
-    package func encode(to bytes: UnsafeMutableRawPointer) -> Int {
-        withMessage { protobuf_c_message_pack($0, bytes.assumingMemoryBound(to: UInt8.self)) }
-    }
-
-    /// Builds the C structs once, where `maxEncodedBytes` and `encode` would each build them.
-    package func append(to output: OutputBuffer) {
-        withMessage {
-            let bytes = output.reserve(protobuf_c_message_get_packed_size($0))
-            output.commit(protobuf_c_message_pack($0, bytes.assumingMemoryBound(to: UInt8.self)))
+    /// The C structs of a usual message are on the stack, and its bytes are copied once: into the output.
+    @inline(__always)
+    func pack(to bytes: UnsafeMutableRawPointer) -> Int {
+        defer { withExtendedLifetime(self) {} }
+        return Arena.withRoomForPacking { arena in
+            var message = cMessage(in: &arena)
+            return withUnsafeMutablePointer(to: &message) { message in
+                let base = UnsafeRawPointer(message).assumingMemoryBound(to: ProtobufCMessage.self)
+                return protobuf_c_message_pack(base, bytes.assumingMemoryBound(to: UInt8.self))
+            }
         }
     }
 
-    private func withMessage<Result>(_ body: (UnsafeMutablePointer<ProtobufCMessage>) -> Result) -> Result {
-        let builder = MessageBuilder()
-        defer { withExtendedLifetime(builder) {} }
-        return message(in: builder).withMemoryRebound(to: ProtobufCMessage.self, capacity: 1, body)
+    /// The message as a field of another one.
+    func stored(in arena: inout Arena) -> UnsafeMutablePointer<CMessage> {
+        let message = cMessage(in: &arena)
+        return arena.store(message)
     }
+}
+
+extension [UInt8] {
+    /// A field that points at the array's storage, which stays in its place while the array lives unchanged.
+    @inline(__always)
+    var viewed: ProtobufCBinaryData { withUnsafeBytes { ProtobufCBinaryData(viewing: $0) } }
 }
 
 extension ProtobufCBinaryData {

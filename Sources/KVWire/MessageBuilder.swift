@@ -1,8 +1,8 @@
 internal import CKeyValueProto
 package import CProtobufC
 
-/// The memory behind one outgoing C message: what its pointers point at lives as long as this. For the messages off
-/// the hot path.
+/// The memory behind one outgoing C message: what its pointers point at lives as long as this. For gRPC's own
+/// messages, which have no Swift values.
 package final class MessageBuilder {
     /// Small parts share a block of this size.
     private static let blockBytes = 1000

@@ -10,19 +10,6 @@ public struct Method: Sendable, Hashable, RawRepresentable {
     @inlinable
     public init(rawValue: UInt16) { self.rawValue = rawValue }
 
-    /// `kv.Kv.Get`.
-    @inlinable public static var get: Method { Method(rawValue: 0x0000) }
-    /// `kv.Kv.Set`.
-    @inlinable public static var set: Method { Method(rawValue: 0x0001) }
-    /// `kv.Kv.Delete`.
-    @inlinable public static var delete: Method { Method(rawValue: 0x0002) }
-    /// `kv.Kv.ReplicateSet`.
-    @inlinable public static var replicateSet: Method { Method(rawValue: 0x0009) }
-    /// `kv.Peer.Store`.
-    @inlinable public static var store: Method { Method(rawValue: 0x0102) }
-    /// `kv.Peer.PassOn`.
-    @inlinable public static var passOn: Method { Method(rawValue: 0x0104) }
-
     /// Compares the numbers.
     @inlinable
     public static func == (left: Method, right: Method) -> Bool { left.rawValue == right.rawValue }
@@ -37,17 +24,6 @@ public struct Method: Sendable, Hashable, RawRepresentable {
         default: false
         }
     }
-
-    package static let getShardContents = Method(rawValue: 0x0003)
-    package static let getStatus = Method(rawValue: 0x0004)
-    package static let getShardMap = Method(rawValue: 0x0005)
-    package static let getView = Method(rawValue: 0x0006)
-    package static let recover = Method(rawValue: 0x0007)
-    package static let authenticate = Method(rawValue: 0x0008)
-    package static let raiseVersions = Method(rawValue: 0x000A)
-    package static let introduce = Method(rawValue: 0x0100)
-    package static let heartbeat = Method(rawValue: 0x0101)
-    package static let gather = Method(rawValue: 0x0103)
 
     /// Only other servers may call it, or an operator who can read the registry. A caller whose token allows
     /// administration may also call `recover`.

@@ -1,5 +1,3 @@
-internal import CKeyValueProto
-
 extension RPCError {
     /// `FrameHeader.code` of a response with this status.
     package var headerCode: UInt16 { UInt16(code.rawValue) | UInt16(reason.rawValue) << 8 }
@@ -23,39 +21,11 @@ extension RPCError {
     package func append(to output: OutputBuffer) { details.append(to: output) }
 
     private var details: ErrorDetails {
-        ErrorDetails(self)
-    }
-}
-
-/// The payload that goes with a status.
-private struct ErrorDetails: ConvertedMessage {
-    var message: String
-    var serverTimeMilliseconds: UInt64
-    var view: View?
-    var callFloorMilliseconds: UInt64
-
-    static var unpackC: UnpackFunction<Kv__Error> { kv__error__unpack }
-
-    init(_ error: RPCError) {
-        message = error.message
-        serverTimeMilliseconds = error.serverTimeMilliseconds
-        view = error.view
-        callFloorMilliseconds = error.callFloorMilliseconds
-    }
-
-    init(_ message: Kv__Error) {
-        self.message = String(cString: message.message)
-        serverTimeMilliseconds = message.server_time_ms
-        view = message.view.map { View($0.pointee) }
-        callFloorMilliseconds = message.call_floor_ms
-    }
-
-    func message(in builder: MessageBuilder) -> UnsafeMutablePointer<Kv__Error> {
-        let error = builder.make(kv__error__init)
-        error.pointee.message = builder.text(message)
-        error.pointee.server_time_ms = serverTimeMilliseconds
-        if let view { error.pointee.view = view.message(in: builder) }
-        error.pointee.call_floor_ms = callFloorMilliseconds
-        return error
+        ErrorDetails(
+            message: message,
+            serverTimeMilliseconds: serverTimeMilliseconds,
+            view: view,
+            callFloorMilliseconds: callFloorMilliseconds
+        )
     }
 }

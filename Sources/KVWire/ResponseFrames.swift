@@ -25,13 +25,16 @@ package final class ResponseFrames {
         to output: OutputBuffer
     ) {
         let value = value ?? UnsafeRawBufferPointer(start: nil, count: 0)
-        let frame = output.reserve(FrameHeader.byteCount + GetResponse.overheadBytes + value.count)
-        let packed = GetResponse.pack(
-            value: value,
-            wasFound: wasFound,
-            ttlMillisecondsRemaining: ttlMillisecondsRemaining,
-            version: version,
-            to: frame + FrameHeader.byteCount
+        var message = Kv__GetResponse()
+        kv__get_response__init(&message)
+        message.value = ProtobufCBinaryData(viewing: value)
+        message.was_found = wasFound ? 1 : 0
+        message.ttl_ms_remaining = ttlMillisecondsRemaining
+        message.version = version.rawValue
+        let frame = output.reserve(FrameHeader.byteCount + GetResponse().maxEncodedBytes + value.count)
+        let packed = kv__get_response__pack(
+            &message,
+            (frame + FrameHeader.byteCount).assumingMemoryBound(to: UInt8.self)
         )
         finish(requestID, frame, payloadBytes: packed, output)
     }
@@ -43,6 +46,9 @@ package final class ResponseFrames {
         version: Version = .none,
         to output: OutputBuffer
     ) {
+        if !isConditionFailed && version.isNone {
+            return finish(requestID, output.reserve(FrameHeader.byteCount), payloadBytes: 0, output)
+        }
         let response = MutationResponse(isConditionFailed: isConditionFailed, version: version)
         let frame = output.reserve(FrameHeader.byteCount + response.maxEncodedBytes)
         finish(requestID, frame, payloadBytes: response.encode(to: frame + FrameHeader.byteCount), output)

@@ -133,11 +133,11 @@ extension DurabilityLevel {
 }
 
 extension WriteCondition {
-    init(_ condition: WriteOptions.Condition) {
+    init?(_ condition: WriteOptions.Condition) {
         switch condition {
-        case .none: self = .none
-        case .absent: self.init(isAbsent: true)
-        case .version(let version): self.init(version: Version(rawValue: version))
+        case .none: return nil
+        case .absent: self = .absent
+        case .version(let version): self = .version(Version(rawValue: version))
         }
     }
 }

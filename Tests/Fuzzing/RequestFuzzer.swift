@@ -116,7 +116,7 @@ package struct RequestFuzzer: Sendable {
     private mutating func count(of field: ProtobufCFieldDescriptor) -> Int {
         if random.chance(0.03) { return 2 }
         // Most Sets with one of these fields write nothing, or cannot be replicated by a client.
-        let rare = ["if_version", "if_absent", "with_version", "durability", "copy"]
+        let rare = ["condition", "with_version", "with_old_value", "keep_ttl", "durability", "copy"]
         if rare.contains(String(cString: field.name)) { return random.chance(0.2) ? 1 : 0 }
         if field.label != PROTOBUF_C_LABEL_REPEATED { return random.chance(0.8) ? 1 : 0 }
         let many = field.type == PROTOBUF_C_TYPE_MESSAGE ? 30 : 2000
@@ -160,7 +160,7 @@ package struct RequestFuzzer: Sendable {
         case "first_open": return callNumber - min(callNumber, UInt64(random.number(0...5)))
         case "began_ms": return now &+ UInt64(random.number(0...3000)) &- 1000
         case "view": return pick([0, view()])
-        case "if_version", "above", "after", "since": return version()
+        case "version", "above", "after", "since": return version()
         case "ttl_ms": return UInt64(pick([0, 0, 1, 1000, 100_000]))
         default: break
         }
@@ -208,7 +208,7 @@ package struct RequestFuzzer: Sendable {
         for _ in 0..<random.number(0...4) {
             let records = (0..<pick([0, 1, 1, 1, 5])).flatMap { _ in record() }
             entries.append(fixed64: length(64 + records.count) | UInt64(random.number(0...7)) << 32, last &+ 1, last)
-            for field in ["client", "number", "first_open", "began_ms", "if_version"] {
+            for field in ["client", "number", "first_open", "began_ms", "version"] {
                 entries.append(fixed64: number(field))
             }
             entries += records

@@ -43,7 +43,7 @@ extension ProcessTests {
                 let began = ContinuousClock.now
                 let extensions = RawConnection.frames(
                     zip(keys, taken).map {
-                        SetRequest(key: $0, value: [1], ttlMilliseconds: 600_000, condition: .init(version: $1.version))
+                        SetRequest(key: $0, value: [1], ttlMilliseconds: 600_000, condition: .version($1.version))
                     }
                 )
                 while ContinuousClock.now < began + pause { usleep(50) }

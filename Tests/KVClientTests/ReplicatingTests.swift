@@ -64,7 +64,7 @@ import Testing
 
     @Test func otherWritesGoThroughThePrimary() throws {
         let cluster = try cluster()
-        try cluster.write(SetRequest(key: [1], value: [], condition: WriteCondition(isAbsent: true)))
+        try cluster.write(SetRequest(key: [1], value: [], condition: .absent))
         try cluster.write(SetRequest(key: [1], value: [], withVersion: true))
         try cluster.write(SetRequest(key: [1], value: [], durability: .durable))
         try cluster.write(DeleteRequest(key: [1]))

@@ -73,7 +73,7 @@ struct TestCluster {
     }
 
     @discardableResult
-    func set(_ value: String, if condition: WriteCondition = .none, timeout: UInt64 = 3000) throws -> WriteOutcome {
+    func set(_ value: String, if condition: WriteCondition? = nil, timeout: UInt64 = 3000) throws -> WriteOutcome {
         try write(SetRequest(key: Array("k".utf8), value: Array(value.utf8), condition: condition), timeout: timeout)
     }
 

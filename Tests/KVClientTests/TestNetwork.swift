@@ -237,10 +237,8 @@ final class TestNetwork: ClusterSender {
         state.withLock { state in
             let present = state.records[request.key]
             if let known = state.calls[request.call.number] { return known }
-            let condition = request.condition
-            let isHeld =
-                condition.isAbsent
-                ? present?.value == nil : condition.version.isNone || present?.version == condition.version
+            let condition = (request as? SetRequest)?.condition ?? (request as? DeleteRequest)?.condition
+            let isHeld = condition?.holds(value: present?.value, version: present?.version ?? .none) ?? true
             var response = MutationResponse(isConditionFailed: true, version: present?.version ?? .none)
             if isHeld {
                 let set = request as? SetRequest

@@ -73,7 +73,7 @@ import Testing
     @Test func aRepeatedCallGetsItsFirstAnswer() throws {
         let cluster = try cluster()
         cluster.network.script("n1", .serveAndCut, .serve)
-        let request = SetRequest(key: [1], value: [], condition: WriteCondition(isAbsent: true), withVersion: true)
+        let request = SetRequest(key: [1], value: [], condition: .absent, withVersion: true)
         #expect(try cluster.write(request) == .written(Version(rawValue: 2)))
         cluster.network.script("n1", .serveAndCut, .serve)
         #expect(try cluster.write(request) == .conditionFailed(current: Version(rawValue: 2)))

@@ -66,8 +66,8 @@ private final class GuardedServer {
 struct AccessTests {
     /// What a caller with one permission may call; `.heartbeat` and its like are for servers, whatever the token.
     private static let allowed: [(Permissions, Set<Method>)] = [
-        (.read, [.get, .getShardContents]),
-        (.write, [.set, .delete, .replicateSet, .raiseVersions]),
+        (.read, [.get, .getShardContents, .scan, .watch]),
+        (.write, [.set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock]),
         (.administer, [.recover]),
     ]
     private static let forKnownCallers: Set<Method> = [.getStatus, .getShardMap, .getView]

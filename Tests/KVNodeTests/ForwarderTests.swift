@@ -94,7 +94,7 @@ import Testing
     }
 
     @Test func aPrimaryThatLeavesRepeatsTheWritesThatItHasNamed() throws {
-        let absent = WriteCondition(isAbsent: true, version: .none)
+        let absent = WriteCondition.absent
         let write = n1.submit(SetRequest(key: [1], value: [1], condition: absent))
         replicas.deliver(from: n1, to: [n2])
         replicas.publish([n2, n3])

@@ -120,7 +120,7 @@ import Testing
     @Test func versionsGrowAndConditionsCompareThem() throws {
         let server = Server()
         func set(if version: Version) throws -> MutationResponse {
-            let condition = WriteCondition(isAbsent: version.isNone, version: version)
+            let condition: WriteCondition = version.isNone ? .absent : .version(version)
             return try server.call(SetRequest(key: [1], value: [1], condition: condition, withVersion: true))
         }
         let first = try set(if: .none).version
@@ -130,7 +130,7 @@ import Testing
         let found = try server.call(GetRequest(key: [1], metadataOnly: true))
         #expect(found.version == second && found.wasFound && found.value.isEmpty)
         for version in [first, second] {
-            let delete = DeleteRequest(key: [1], condition: WriteCondition(isAbsent: false, version: version))
+            let delete = DeleteRequest(key: [1], condition: .version(version))
             #expect(try server.call(delete).isConditionFailed == (version == first))
         }
         #expect(try set(if: second) == MutationResponse(isConditionFailed: true))

@@ -38,7 +38,7 @@ import Testing
         let pages = [n1, n2].map { $0.submit(GetShardContentsRequest(shard: 1)) }
         let repeated = n1.submit(request)
         var conditional = replicas.set([1], [3])
-        conditional.condition = WriteCondition(isAbsent: true, version: .none)
+        conditional.condition = .absent
         let failed = n1.submit(conditional)
         #expect([write, repeated, failed].allSatisfy { $0.isWaiting })
         #expect(reads.allSatisfy { $0.isWaiting } && pages.allSatisfy { $0.isWaiting })
@@ -223,7 +223,7 @@ import Testing
 
     @Test func aNewPrimaryTakesWhatItLacksAndKnowsItsCalls() {
         var request = replicas.set([1], [1])
-        (request.withVersion, request.condition) = (true, WriteCondition(isAbsent: true, version: .none))
+        (request.withVersion, request.condition) = (true, WriteCondition.absent)
         _ = n1.submit(request)
         replicas.deliver(from: n1, to: [n3])
         replicas.publish([n2, n3], isReady: false)
@@ -305,7 +305,7 @@ import Testing
     @Test(arguments: [false, true]) func anAnswerThatDependsOnAValuesEndWaitsForItsTombstone(isRead: Bool) {
         replicas.store([1], [1], ttl: 100)
         var delete = DeleteRequest(key: [1], view: 2, call: replicas.call())
-        delete.condition = WriteCondition(isAbsent: false, version: n1.last)
+        delete.condition = .version(n1.last)
         n1.now += 100
         let id = isRead ? n1.submit(GetRequest(key: [1])).requestID : n1.submit(delete).requestID
         #expect(n1.answer(to: id) == nil)

@@ -63,7 +63,7 @@ import Testing
         var sets = (0..<3).map { _ in replicas.set([1], [1]) }
         sets[0].call = .none
         sets[1].withVersion = true
-        sets[2].condition = WriteCondition(isAbsent: true, version: .none)
+        sets[2].condition = .absent
         for set in sets { #expect(n1.submit(ReplicateSetRequest(set)).error?.code == .invalidArgument) }
         var durable = replicas.set([1], [1])
         durable.durability = .durable

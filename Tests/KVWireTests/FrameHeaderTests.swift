@@ -100,12 +100,14 @@ struct MethodTests {
             (.getShardMap, "kv.Kv.GetShardMap"),
             (.getView, "kv.Kv.GetView"), (.recover, "kv.Kv.Recover"), (.authenticate, "kv.Kv.Authenticate"),
             (.replicateSet, "kv.Kv.ReplicateSet"), (.raiseVersions, "kv.Kv.RaiseVersions"),
+            (.increment, "kv.Kv.Increment"), (.touch, "kv.Kv.Touch"), (.transact, "kv.Kv.Transact"),
+            (.lock, "kv.Kv.Lock"), (.scan, "kv.Kv.Scan"), (.watch, "kv.Kv.Watch"),
             (.introduce, "kv.Peer.Introduce"), (.heartbeat, "kv.Peer.Heartbeat"), (.store, "kv.Peer.Store"),
             (.gather, "kv.Peer.Gather"), (.passOn, "kv.Peer.PassOn"),
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))
-        let numbers = Array(0...10) + Array(0x100...0x104) as [UInt16]
+        let numbers = Array(0...16) + Array(0x100...0x104) as [UInt16]
         #expect(Method.all.map(\.method.rawValue) == numbers)
     }
 }

@@ -61,9 +61,7 @@ struct HostileMessageTests {
         let decoder = RequestDecoder()
         StoreRequest(runs: [1], now: 1, views: .init(repeating: view, count: 10_000)).encoded().withUnsafeBytes {
             decoder.reset(firstPayloadBytes: $0.count)
-            let views = decoder.store($0).map {
-                [HeartbeatResponse.ViewEntry]($0.pointee.views, count: $0.pointee.n_views)
-            }
+            let views = decoder.store($0).map { StoreRequest($0.pointee).views }
             #expect(views?.count == 10_000 && views?.last == view)
         }
     }

@@ -57,7 +57,7 @@ struct MessageTests {
                         view: 5,
                         call: call,
                         durability: ttl == 0 ? .durable : .memory,
-                        condition: WriteCondition(isAbsent: ttl < 0, version: version),
+                        condition: ttl < 0 ? .absent : ttl == 0 ? nil : .version(version),
                         withVersion: ttl != 0
                     )
                     try roundTrip(set)
@@ -78,7 +78,7 @@ struct MessageTests {
                         view: .max,
                         call: call,
                         durability: level,
-                        condition: .init(version: version)
+                        condition: .version(version)
                     )
                 )
             }
@@ -86,6 +86,27 @@ struct MessageTests {
                 try roundTrip(MutationResponse(isConditionFailed: isFailed, version: version))
             }
         }
+    }
+
+    @Test(arguments: byteStrings) func transactions(bytes: [UInt8]) throws {
+        let conditions: [WriteCondition?] = [nil, WriteCondition(), .absent, .present, .version(.none), .value(bytes)]
+        let requests: [TransactRequest.Operation.Request?] = [
+            nil, .get(GetRequest(key: bytes)), .set(SetRequest(key: bytes, value: bytes, keepTTL: true)),
+            .delete(DeleteRequest(key: bytes, withOldValue: true)), .touch(TouchRequest(ttlMilliseconds: -1)),
+            .increment(IncrementRequest(amount: .min, limit: 0)), .increment(IncrementRequest(limit: nil)),
+        ]
+        let operations = requests.map { TransactRequest.Operation(request: $0) }
+        try roundTrip(
+            TransactRequest(
+                checks: conditions.map { TransactRequest.Check(key: bytes, condition: $0) },
+                then: operations,
+                otherwise: Array(repeating: operations[2], count: 128),
+                call: Self.calls[2]
+            )
+        )
+        let result = MutationResponse(wasFound: true, value: bytes, counter: .min, ttlMillisecondsRemaining: -1)
+        try roundTrip(MutationResponse(results: [MutationResponse(), result], ticket: .max))
+        #expect(MutationResponse().encoded().isEmpty)
     }
 
     @Test func responseFramesHoldTheMessages() throws {

@@ -223,11 +223,11 @@ extension MessageFields {
         )
     }
 
-    fileprivate var condition: WriteCondition {
-        WriteCondition(
-            isAbsent: flag("if_absent"),
-            version: Version(rawValue: number("if_version"))
-        )
+    fileprivate var condition: WriteCondition? {
+        guard let condition = message("condition") else { return nil }
+        if condition.flag("absent") { return .absent }
+        if condition.flag("present") { return .present }
+        return condition.version.isNone ? .value(condition.bytes("value")) : .version(condition.version)
     }
 
     fileprivate var durability: DurabilityLevel {

@@ -67,10 +67,8 @@ final class TestNode: Sendable {
         func merge(_ record: Record, _ request: some MutationRequest) -> MutationResponse {
             records.withLock { records in
                 let present = records[request.key]
-                let condition = request.condition
-                if condition.isAbsent && present?.value != nil
-                    || !condition.version.isNone && present?.version != condition.version
-                {
+                let condition = (request as? SetRequest)?.condition ?? (request as? DeleteRequest)?.condition
+                if condition?.holds(value: present?.value, version: present?.version ?? .none) == false {
                     return MutationResponse(isConditionFailed: true, version: present?.version ?? .none)
                 }
                 var record = record

@@ -76,13 +76,13 @@ final class SimulatedLoad {
         }
         // A caller that wants a lock does not read first.
         if !isDelete && random.chance(0.5) {
-            return write(client, name, key, false, life, WriteCondition(isAbsent: true), .absent, done)
+            return write(client, name, key, false, life, WriteCondition.absent, .absent, done)
         }
         read(client, name, key) { [self] response in
             guard let response else { return done() }
             if !response.wasFound && isDelete { return done() }
             let condition =
-                response.wasFound ? WriteCondition(version: response.version) : WriteCondition(isAbsent: true)
+                response.wasFound ? WriteCondition.version(response.version) : WriteCondition.absent
             let expected = response.wasFound ? Operation.Condition.value(Contents.summary(of: response.value)) : .absent
             write(client, name, key, isDelete, life, condition, expected, done)
         }
@@ -113,13 +113,13 @@ final class SimulatedLoad {
         _ key: [UInt8],
         _ isDelete: Bool = false,
         _ life: Int = 0,
-        _ condition: WriteCondition = .none,
+        _ condition: WriteCondition? = nil,
         _ expected: Operation.Condition = .none,
         _ done: @escaping () -> Void
     ) {
         lastValue += 1
         let value = isDelete ? [] : scenario.load.contents.value("v\(lastValue)", &random)
-        let mayReplicate = client.replicatesSets && !isDelete && condition.isNone && random.chance(0.9)
+        let mayReplicate = client.replicatesSets && !isDelete && condition == nil && random.chance(0.9)
         let request = SetRequest(
             key: key,
             value: value,

@@ -9,7 +9,7 @@ import Testing
 @Suite struct LockStoryTests {
     private func acquire(_ story: Story, for client: UInt64, ttlMilliseconds: Int64 = 0) -> SetRequest {
         var request = story.request("lock", "\(client)", client: client)
-        (request.condition.isAbsent, request.withVersion, request.ttlMilliseconds) = (true, true, ttlMilliseconds)
+        (request.condition, request.withVersion, request.ttlMilliseconds) = (.absent, true, ttlMilliseconds)
         return request
     }
 

@@ -161,7 +161,7 @@ import Testing
         let story = try Story(["n1", "n2"])
         let cluster = story.cluster
         var request = story.request("key", "once")
-        request.condition.isAbsent = true
+        request.condition = .absent
         cluster.hang("n1")
         story.ask(request, "n1")
         story.waitForMembers(["n2"])

@@ -13,7 +13,7 @@ import Testing
         let story = try Story(["n1", "n2"], without: rule)
         #expect(story.cluster.set("lock", "first", on: "n1") == "done")
         var request = story.request("lock", "second")
-        request.condition.isAbsent = true
+        request.condition = .absent
         #expect(story.cluster.write(request, on: "n1") == "condition failed")
         #expect(story.cluster.delete("lock", on: "n1") == "done")
         story.ask(request, "n1")

@@ -24,7 +24,8 @@ enum Repository {
 
     private static func isWritten(_ path: String) -> Bool {
         let name = URL(filePath: path)
-        let isGenerated = path.contains("pb-c") || path.contains("_pb2") || path.hasPrefix("docs/results/")
+        let isGenerated =
+            ["pb-c", "_pb2", "/Generated/"].contains { path.contains($0) } || path.hasPrefix("docs/results/")
         return kinds.contains(name.pathExtension) && !isGenerated && !path.contains("/.") && !path.contains("/build/")
     }
 

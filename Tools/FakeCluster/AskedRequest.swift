@@ -14,7 +14,7 @@ struct AskedRequest: Equatable {
     var call = CallID.none
     var value: [UInt8]?
     var ttlMilliseconds: Int64 = 0
-    var condition = WriteCondition.none
+    var condition: WriteCondition?
     var withVersion = false
     /// Of a Get.
     var withMetadata = false

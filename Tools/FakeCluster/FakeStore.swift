@@ -70,8 +70,7 @@ struct FakeStore {
 
     private mutating func execute(_ request: AskedRequest, clock: UInt64) -> MutationResponse {
         let present = record(of: request.key, clock: clock)?.version ?? .none
-        let condition = request.condition
-        if condition.isAbsent && !present.isNone || !condition.version.isNone && present != condition.version {
+        if request.condition?.holds(value: record(of: request.key, clock: clock)?.value, version: present) == false {
             return MutationResponse(isConditionFailed: true, version: present)
         }
         let expiresAt = TimeToLive.deadline(ttlMilliseconds: request.ttlMilliseconds, now: clock)

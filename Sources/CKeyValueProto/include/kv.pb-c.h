@@ -18,11 +18,25 @@ PROTOBUF_C__BEGIN_DECLS
 typedef struct Kv__GetRequest Kv__GetRequest;
 typedef struct Kv__GetResponse Kv__GetResponse;
 typedef struct Kv__CallId Kv__CallId;
+typedef struct Kv__Condition Kv__Condition;
 typedef struct Kv__SetRequest Kv__SetRequest;
 typedef struct Kv__SetResponse Kv__SetResponse;
+typedef struct Kv__WriteResponse Kv__WriteResponse;
 typedef struct Kv__ReplicateSetResponse Kv__ReplicateSetResponse;
 typedef struct Kv__DeleteRequest Kv__DeleteRequest;
 typedef struct Kv__DeleteResponse Kv__DeleteResponse;
+typedef struct Kv__IncrementRequest Kv__IncrementRequest;
+typedef struct Kv__TouchRequest Kv__TouchRequest;
+typedef struct Kv__TransactRequest Kv__TransactRequest;
+typedef struct Kv__TransactRequest__Check Kv__TransactRequest__Check;
+typedef struct Kv__TransactRequest__Operation Kv__TransactRequest__Operation;
+typedef struct Kv__LockRequest Kv__LockRequest;
+typedef struct Kv__ScanRequest Kv__ScanRequest;
+typedef struct Kv__ScanResponse Kv__ScanResponse;
+typedef struct Kv__ScanResponse__Item Kv__ScanResponse__Item;
+typedef struct Kv__WatchRequest Kv__WatchRequest;
+typedef struct Kv__WatchResponse Kv__WatchResponse;
+typedef struct Kv__WatchResponse__Change Kv__WatchResponse__Change;
 typedef struct Kv__RaiseVersionsRequest Kv__RaiseVersionsRequest;
 typedef struct Kv__RaiseVersionsResponse Kv__RaiseVersionsResponse;
 typedef struct Kv__GetShardContentsRequest Kv__GetShardContentsRequest;
@@ -195,6 +209,47 @@ struct  Kv__CallId
     , 0, 0, 0, 0 }
 
 
+typedef enum {
+  KV__CONDITION__TEST__NOT_SET = 0,
+  KV__CONDITION__TEST_ABSENT = 1,
+  KV__CONDITION__TEST_PRESENT = 2,
+  KV__CONDITION__TEST_VERSION = 3,
+  KV__CONDITION__TEST_VALUE = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__CONDITION__TEST__CASE)
+} Kv__Condition__TestCase;
+
+/*
+ * What must hold of a key. A condition that says nothing is INVALID_ARGUMENT: one with no test, with false, or with the
+ * version 0.
+ */
+struct  Kv__Condition
+{
+  ProtobufCMessage base;
+  Kv__Condition__TestCase test_case;
+  union {
+    /*
+     * The key has no value.
+     */
+    protobuf_c_boolean absent;
+    /*
+     * The key has a value.
+     */
+    protobuf_c_boolean present;
+    /*
+     * The key has a value of this version.
+     */
+    uint64_t version;
+    /*
+     * The key has this value.
+     */
+    ProtobufCBinaryData value;
+  };
+};
+#define KV__CONDITION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__condition__descriptor) \
+    , KV__CONDITION__TEST__NOT_SET, {0} }
+
+
 /*
  * Answered when all replicas of the shard have the write.
  */
@@ -218,41 +273,95 @@ struct  Kv__SetRequest
   Kv__CallId *call;
   Kv__Durability durability;
   /*
-   * Conditions: the key must have a value of this version, or no value.
+   * Missing = the write always happens.
    */
-  uint64_t if_version;
-  protobuf_c_boolean if_absent;
+  Kv__Condition *condition;
   /*
    * Return the version of the record.
    */
   protobuf_c_boolean with_version;
+  /*
+   * Return was_found, and the value that the key had, also if the condition fails.
+   */
+  protobuf_c_boolean with_old_value;
+  /*
+   * A key that has a value keeps its time to live. ttl_ms counts only for a key without one.
+   */
+  protobuf_c_boolean keep_ttl;
 };
 #define KV__SET_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__set_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__OF_SERVER, 0, 0, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__OF_SERVER, NULL, 0, 0, 0 }
 
 
+/*
+ * The fields are the first ones of WriteResponse.
+ */
 struct  Kv__SetResponse
 {
   ProtobufCMessage base;
-  /*
-   * Nothing was written.
-   */
   protobuf_c_boolean condition_failed;
-  /*
-   * If the condition fails: the version of the key's value, or 0 if it has none. Otherwise the version of the new
-   * record, where the request asks for it.
-   */
   uint64_t version;
+  protobuf_c_boolean was_found;
+  ProtobufCBinaryData value;
 };
 #define KV__SET_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__set_response__descriptor) \
-    , 0, 0 }
+    , 0, 0, 0, {0,NULL} }
+
+
+/*
+ * The result of a write. A repeated call gets the same result, so all replicas keep it for a while. The values in one
+ * result may have 1 MiB in all; a write that would return more is RESOURCE_EXHAUSTED, and does not happen.
+ */
+struct  Kv__WriteResponse
+{
+  ProtobufCMessage base;
+  /*
+   * Nothing was written: the condition failed, the counter's limit refused, or the lock has another owner. For a
+   * transaction: the operations of `otherwise` ran.
+   */
+  protobuf_c_boolean condition_failed;
+  /*
+   * If nothing was written: the version of the key's value, or 0 if it has none. Otherwise the version of the new
+   * record; a Set gives it only on request, and a Delete never. For a transaction: the version of all that it wrote.
+   */
+  uint64_t version;
+  /*
+   * The key had a value before the call. A Set says so only with with_old_value.
+   */
+  protobuf_c_boolean was_found;
+  /*
+   * The value that the key had before the call, where the request asks for it. For Lock: the other owner.
+   */
+  ProtobufCBinaryData value;
+  /*
+   * Increment: the counter after the call.
+   */
+  int64_t counter;
+  /*
+   * Increment, a transaction's Get, and a Lock that has another owner: the key's time to live after the call.
+   * 0 = never expires; otherwise rounded up, at least 1.
+   */
+  int64_t ttl_ms_remaining;
+  /*
+   * Transact: one for each operation that ran, in order.
+   */
+  size_t n_results;
+  Kv__WriteResponse **results;
+  /*
+   * A Lock that has another owner: the caller's place in the queue, for its next request.
+   */
+  uint64_t ticket;
+};
+#define KV__WRITE_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__write_response__descriptor) \
+    , 0, 0, 0, {0,NULL}, 0, 0, 0,NULL, 0 }
 
 
 /*
  * The replicating client sends one Set to all replicas of a view, joining ones included. The request has a call id, the
- * view's number, no condition and no with_version, and is not durable.
+ * view's number, no condition and none of the fields after it, and is not durable.
  */
 struct  Kv__ReplicateSetResponse
 {
@@ -277,25 +386,343 @@ struct  Kv__DeleteRequest
   uint64_t view;
   Kv__CallId *call;
   Kv__Durability durability;
-  uint64_t if_version;
+  Kv__Condition *condition;
+  protobuf_c_boolean with_old_value;
 };
 #define KV__DELETE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__delete_request__descriptor) \
-    , {0,NULL}, 0, NULL, KV__DURABILITY__OF_SERVER, 0 }
+    , {0,NULL}, 0, NULL, KV__DURABILITY__OF_SERVER, NULL, 0 }
 
 
+/*
+ * The fields are the first ones of WriteResponse.
+ */
 struct  Kv__DeleteResponse
 {
   ProtobufCMessage base;
   protobuf_c_boolean condition_failed;
-  /*
-   * If the condition fails: the version of the key's value, or 0 if it has none.
-   */
   uint64_t version;
+  protobuf_c_boolean was_found;
+  ProtobufCBinaryData value;
 };
 #define KV__DELETE_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__delete_response__descriptor) \
-    , 0, 0 }
+    , 0, 0, 0, {0,NULL} }
+
+
+typedef enum {
+  KV__INCREMENT_REQUEST__BOUND__NOT_SET = 0,
+  KV__INCREMENT_REQUEST__BOUND_LIMIT = 7
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__INCREMENT_REQUEST__BOUND__CASE)
+} Kv__IncrementRequest__BoundCase;
+
+/*
+ * Adds to a counter: a value that is a signed 64-bit integer in decimal digits. A key without a value counts as 0.
+ * Another value is FAILED_PRECONDITION, and a sum beyond 64 bits is OUT_OF_RANGE; then nothing is written.
+ */
+struct  Kv__IncrementRequest
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData key;
+  /*
+   * Negative subtracts.
+   */
+  int64_t amount;
+  /*
+   * For a new counter; one that exists keeps its time to live. 0 = never expires.
+   */
+  int64_t ttl_ms;
+  /*
+   * The next three fields are those of SetRequest.
+   */
+  uint64_t view;
+  Kv__CallId *call;
+  Kv__Durability durability;
+  Kv__IncrementRequest__BoundCase bound_case;
+  union {
+    /*
+     * The counter stays as it is if the sum would be above this; with a negative amount, below it.
+     */
+    int64_t limit;
+  };
+};
+#define KV__INCREMENT_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__increment_request__descriptor) \
+    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__OF_SERVER, KV__INCREMENT_REQUEST__BOUND__NOT_SET, {0} }
+
+
+/*
+ * Gives a key a new time to live, and so a new version. A key without a value stays without one: was_found is false.
+ */
+struct  Kv__TouchRequest
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData key;
+  /*
+   * Also return the value: a Get that touches.
+   */
+  protobuf_c_boolean with_value;
+  /*
+   * The fields below are those of SetRequest.
+   */
+  int64_t ttl_ms;
+  uint64_t view;
+  Kv__CallId *call;
+  Kv__Durability durability;
+  Kv__Condition *condition;
+};
+#define KV__TOUCH_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__touch_request__descriptor) \
+    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__OF_SERVER, NULL }
+
+
+struct  Kv__TransactRequest__Check
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData key;
+  Kv__Condition *condition;
+};
+#define KV__TRANSACT_REQUEST__CHECK__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__transact_request__check__descriptor) \
+    , {0,NULL}, NULL }
+
+
+typedef enum {
+  KV__TRANSACT_REQUEST__OPERATION__REQUEST__NOT_SET = 0,
+  KV__TRANSACT_REQUEST__OPERATION__REQUEST_GET = 1,
+  KV__TRANSACT_REQUEST__OPERATION__REQUEST_SET = 2,
+  KV__TRANSACT_REQUEST__OPERATION__REQUEST_DELETE = 3,
+  KV__TRANSACT_REQUEST__OPERATION__REQUEST_INCREMENT = 4,
+  KV__TRANSACT_REQUEST__OPERATION__REQUEST_TOUCH = 5
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__TRANSACT_REQUEST__OPERATION__REQUEST__CASE)
+} Kv__TransactRequest__Operation__RequestCase;
+
+/*
+ * An operation sees what those before it wrote. It has no view, call or durability of its own. The result of a Get
+ * has was_found, value, version and ttl_ms_remaining.
+ */
+struct  Kv__TransactRequest__Operation
+{
+  ProtobufCMessage base;
+  Kv__TransactRequest__Operation__RequestCase request_case;
+  union {
+    Kv__GetRequest *get;
+    Kv__SetRequest *set;
+    Kv__DeleteRequest *delete_;
+    Kv__IncrementRequest *increment;
+    Kv__TouchRequest *touch;
+  };
+};
+#define KV__TRANSACT_REQUEST__OPERATION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__transact_request__operation__descriptor) \
+    , KV__TRANSACT_REQUEST__OPERATION__REQUEST__NOT_SET, {0} }
+
+
+/*
+ * Checks conditions, and then runs operations, all as one step. All keys must be of one shard: in a map with hashTags,
+ * give them the same {tag}. Each list has at most 128 items. If an operation is an error, nothing is written.
+ */
+struct  Kv__TransactRequest
+{
+  ProtobufCMessage base;
+  size_t n_checks;
+  Kv__TransactRequest__Check **checks;
+  /*
+   * They run if all checks hold.
+   */
+  size_t n_then;
+  Kv__TransactRequest__Operation **then;
+  /*
+   * They run if a check fails.
+   */
+  size_t n_otherwise;
+  Kv__TransactRequest__Operation **otherwise;
+  /*
+   * The fields below are those of SetRequest.
+   */
+  uint64_t view;
+  Kv__CallId *call;
+  Kv__Durability durability;
+};
+#define KV__TRANSACT_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__transact_request__descriptor) \
+    , 0,NULL, 0,NULL, 0,NULL, 0, NULL, KV__DURABILITY__OF_SERVER }
+
+
+/*
+ * Takes a lock: a key whose value names its owner. If the key has no value, or has this owner already, the owner
+ * becomes its value, and the new version is the fencing token. Otherwise the request waits for its turn. To renew the
+ * lock, send Touch, and to release it, Delete, each with the condition that the value is the owner.
+ */
+struct  Kv__LockRequest
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData key;
+  /*
+   * Not empty, and different for each caller that wants the lock.
+   */
+  ProtobufCBinaryData owner;
+  /*
+   * Above 0. Counts from the moment at which the caller gets the lock, which may be long after it asked.
+   */
+  int64_t ttl_ms;
+  /*
+   * The next three fields are those of SetRequest.
+   */
+  uint64_t view;
+  Kv__CallId *call;
+  Kv__Durability durability;
+  /*
+   * How long to wait before the answer is condition_failed; more than 10,000 counts as 10,000. To wait longer, send a
+   * new call with the answer's ticket.
+   */
+  uint32_t wait_ms;
+  /*
+   * The least ticket gets the lock first. 0 = the primary gives one: its clock in microseconds since 1970.
+   */
+  uint64_t ticket;
+};
+#define KV__LOCK_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__lock_request__descriptor) \
+    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__OF_SERVER, 0, 0 }
+
+
+/*
+ * Lists the keys of the whole cluster that begin with a prefix, a page at a time and in no order. Any node answers. A
+ * key that has a value from the first page to the last comes at least once.
+ */
+struct  Kv__ScanRequest
+{
+  ProtobufCMessage base;
+  /*
+   * Empty = all keys.
+   */
+  ProtobufCBinaryData prefix;
+  /*
+   * Empty = from the start; otherwise next_page_token of the page before, from any node.
+   */
+  ProtobufCBinaryData page_token;
+  /*
+   * Return no values, only their sizes.
+   */
+  protobuf_c_boolean keys_only;
+  /*
+   * A page ends once its keys and values reach this many bytes, or earlier: it may even be empty. 0 = 256 KiB.
+   */
+  uint32_t max_page_bytes;
+};
+#define KV__SCAN_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__scan_request__descriptor) \
+    , {0,NULL}, {0,NULL}, 0, 0 }
+
+
+struct  Kv__ScanResponse__Item
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData key;
+  ProtobufCBinaryData value;
+  /*
+   * 0 = never expires; otherwise rounded up, at least 1.
+   */
+  int64_t ttl_ms_remaining;
+  uint64_t version;
+  uint32_t value_bytes;
+};
+#define KV__SCAN_RESPONSE__ITEM__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__scan_response__item__descriptor) \
+    , {0,NULL}, {0,NULL}, 0, 0, 0 }
+
+
+struct  Kv__ScanResponse
+{
+  ProtobufCMessage base;
+  size_t n_items;
+  Kv__ScanResponse__Item **items;
+  /*
+   * Empty = this was the last page.
+   */
+  ProtobufCBinaryData next_page_token;
+  /*
+   * The shard of the next page. A request to its primary saves a hop.
+   */
+  int32_t next_shard;
+};
+#define KV__SCAN_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__scan_response__descriptor) \
+    , 0,NULL, {0,NULL}, 0 }
+
+
+/*
+ * Waits for committed changes of a key, or of all keys with a prefix. Any node answers. Send the request again with
+ * each answer's cursor. The changes of one key come in order and arrive at its newest state, but may skip states
+ * between.
+ */
+struct  Kv__WatchRequest
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData key;
+  /*
+   * `key` is a prefix; an empty one means all keys.
+   */
+  protobuf_c_boolean is_prefix;
+  /*
+   * Empty = begin; otherwise the cursor of the answer before, from any node. An answer to an empty cursor never waits.
+   */
+  ProtobufCBinaryData cursor;
+  /*
+   * With an empty cursor: report the changes with a greater version. Versions count in each shard, so all keys that are
+   * watched must be of one shard. 0 = from now.
+   */
+  uint64_t after;
+  /*
+   * With an empty cursor: first report the values that are there, as changes.
+   */
+  protobuf_c_boolean with_existing;
+  /*
+   * How long to wait for a change before an answer without one; 0, or more than 20,000, counts as 20,000.
+   */
+  uint32_t wait_ms;
+};
+#define KV__WATCH_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__watch_request__descriptor) \
+    , {0,NULL}, 0, {0,NULL}, 0, 0, 0 }
+
+
+struct  Kv__WatchResponse__Change
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData key;
+  ProtobufCBinaryData value;
+  /*
+   * 0 = never expires; otherwise rounded up, at least 1.
+   */
+  int64_t ttl_ms_remaining;
+  uint64_t version;
+  /*
+   * The key was deleted, or it expired.
+   */
+  protobuf_c_boolean deleted;
+};
+#define KV__WATCH_RESPONSE__CHANGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__watch_response__change__descriptor) \
+    , {0,NULL}, {0,NULL}, 0, 0, 0 }
+
+
+struct  Kv__WatchResponse
+{
+  ProtobufCMessage base;
+  size_t n_changes;
+  Kv__WatchResponse__Change **changes;
+  ProtobufCBinaryData cursor;
+  /*
+   * The cluster cannot know what was deleted since the cursor. Forget what you know of the keys, and begin again with
+   * an empty cursor and with_existing.
+   */
+  protobuf_c_boolean begin_again;
+};
+#define KV__WATCH_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__watch_response__descriptor) \
+    , 0,NULL, {0,NULL}, 0 }
 
 
 /*
@@ -998,6 +1425,25 @@ Kv__CallId *
 void   kv__call_id__free_unpacked
                      (Kv__CallId *message,
                       ProtobufCAllocator *allocator);
+/* Kv__Condition methods */
+void   kv__condition__init
+                     (Kv__Condition         *message);
+size_t kv__condition__get_packed_size
+                     (const Kv__Condition   *message);
+size_t kv__condition__pack
+                     (const Kv__Condition   *message,
+                      uint8_t             *out);
+size_t kv__condition__pack_to_buffer
+                     (const Kv__Condition   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__Condition *
+       kv__condition__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__condition__free_unpacked
+                     (Kv__Condition *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__SetRequest methods */
 void   kv__set_request__init
                      (Kv__SetRequest         *message);
@@ -1035,6 +1481,25 @@ Kv__SetResponse *
                       const uint8_t       *data);
 void   kv__set_response__free_unpacked
                      (Kv__SetResponse *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__WriteResponse methods */
+void   kv__write_response__init
+                     (Kv__WriteResponse         *message);
+size_t kv__write_response__get_packed_size
+                     (const Kv__WriteResponse   *message);
+size_t kv__write_response__pack
+                     (const Kv__WriteResponse   *message,
+                      uint8_t             *out);
+size_t kv__write_response__pack_to_buffer
+                     (const Kv__WriteResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__WriteResponse *
+       kv__write_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__write_response__free_unpacked
+                     (Kv__WriteResponse *message,
                       ProtobufCAllocator *allocator);
 /* Kv__ReplicateSetResponse methods */
 void   kv__replicate_set_response__init
@@ -1092,6 +1557,170 @@ Kv__DeleteResponse *
                       const uint8_t       *data);
 void   kv__delete_response__free_unpacked
                      (Kv__DeleteResponse *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__IncrementRequest methods */
+void   kv__increment_request__init
+                     (Kv__IncrementRequest         *message);
+size_t kv__increment_request__get_packed_size
+                     (const Kv__IncrementRequest   *message);
+size_t kv__increment_request__pack
+                     (const Kv__IncrementRequest   *message,
+                      uint8_t             *out);
+size_t kv__increment_request__pack_to_buffer
+                     (const Kv__IncrementRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__IncrementRequest *
+       kv__increment_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__increment_request__free_unpacked
+                     (Kv__IncrementRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__TouchRequest methods */
+void   kv__touch_request__init
+                     (Kv__TouchRequest         *message);
+size_t kv__touch_request__get_packed_size
+                     (const Kv__TouchRequest   *message);
+size_t kv__touch_request__pack
+                     (const Kv__TouchRequest   *message,
+                      uint8_t             *out);
+size_t kv__touch_request__pack_to_buffer
+                     (const Kv__TouchRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__TouchRequest *
+       kv__touch_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__touch_request__free_unpacked
+                     (Kv__TouchRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__TransactRequest__Check methods */
+void   kv__transact_request__check__init
+                     (Kv__TransactRequest__Check         *message);
+/* Kv__TransactRequest__Operation methods */
+void   kv__transact_request__operation__init
+                     (Kv__TransactRequest__Operation         *message);
+/* Kv__TransactRequest methods */
+void   kv__transact_request__init
+                     (Kv__TransactRequest         *message);
+size_t kv__transact_request__get_packed_size
+                     (const Kv__TransactRequest   *message);
+size_t kv__transact_request__pack
+                     (const Kv__TransactRequest   *message,
+                      uint8_t             *out);
+size_t kv__transact_request__pack_to_buffer
+                     (const Kv__TransactRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__TransactRequest *
+       kv__transact_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__transact_request__free_unpacked
+                     (Kv__TransactRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__LockRequest methods */
+void   kv__lock_request__init
+                     (Kv__LockRequest         *message);
+size_t kv__lock_request__get_packed_size
+                     (const Kv__LockRequest   *message);
+size_t kv__lock_request__pack
+                     (const Kv__LockRequest   *message,
+                      uint8_t             *out);
+size_t kv__lock_request__pack_to_buffer
+                     (const Kv__LockRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__LockRequest *
+       kv__lock_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__lock_request__free_unpacked
+                     (Kv__LockRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__ScanRequest methods */
+void   kv__scan_request__init
+                     (Kv__ScanRequest         *message);
+size_t kv__scan_request__get_packed_size
+                     (const Kv__ScanRequest   *message);
+size_t kv__scan_request__pack
+                     (const Kv__ScanRequest   *message,
+                      uint8_t             *out);
+size_t kv__scan_request__pack_to_buffer
+                     (const Kv__ScanRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ScanRequest *
+       kv__scan_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__scan_request__free_unpacked
+                     (Kv__ScanRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__ScanResponse__Item methods */
+void   kv__scan_response__item__init
+                     (Kv__ScanResponse__Item         *message);
+/* Kv__ScanResponse methods */
+void   kv__scan_response__init
+                     (Kv__ScanResponse         *message);
+size_t kv__scan_response__get_packed_size
+                     (const Kv__ScanResponse   *message);
+size_t kv__scan_response__pack
+                     (const Kv__ScanResponse   *message,
+                      uint8_t             *out);
+size_t kv__scan_response__pack_to_buffer
+                     (const Kv__ScanResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ScanResponse *
+       kv__scan_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__scan_response__free_unpacked
+                     (Kv__ScanResponse *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__WatchRequest methods */
+void   kv__watch_request__init
+                     (Kv__WatchRequest         *message);
+size_t kv__watch_request__get_packed_size
+                     (const Kv__WatchRequest   *message);
+size_t kv__watch_request__pack
+                     (const Kv__WatchRequest   *message,
+                      uint8_t             *out);
+size_t kv__watch_request__pack_to_buffer
+                     (const Kv__WatchRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__WatchRequest *
+       kv__watch_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__watch_request__free_unpacked
+                     (Kv__WatchRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__WatchResponse__Change methods */
+void   kv__watch_response__change__init
+                     (Kv__WatchResponse__Change         *message);
+/* Kv__WatchResponse methods */
+void   kv__watch_response__init
+                     (Kv__WatchResponse         *message);
+size_t kv__watch_response__get_packed_size
+                     (const Kv__WatchResponse   *message);
+size_t kv__watch_response__pack
+                     (const Kv__WatchResponse   *message,
+                      uint8_t             *out);
+size_t kv__watch_response__pack_to_buffer
+                     (const Kv__WatchResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__WatchResponse *
+       kv__watch_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__watch_response__free_unpacked
+                     (Kv__WatchResponse *message,
                       ProtobufCAllocator *allocator);
 /* Kv__RaiseVersionsRequest methods */
 void   kv__raise_versions_request__init
@@ -1658,11 +2287,17 @@ typedef void (*Kv__GetResponse_Closure)
 typedef void (*Kv__CallId_Closure)
                  (const Kv__CallId *message,
                   void *closure_data);
+typedef void (*Kv__Condition_Closure)
+                 (const Kv__Condition *message,
+                  void *closure_data);
 typedef void (*Kv__SetRequest_Closure)
                  (const Kv__SetRequest *message,
                   void *closure_data);
 typedef void (*Kv__SetResponse_Closure)
                  (const Kv__SetResponse *message,
+                  void *closure_data);
+typedef void (*Kv__WriteResponse_Closure)
+                 (const Kv__WriteResponse *message,
                   void *closure_data);
 typedef void (*Kv__ReplicateSetResponse_Closure)
                  (const Kv__ReplicateSetResponse *message,
@@ -1672,6 +2307,42 @@ typedef void (*Kv__DeleteRequest_Closure)
                   void *closure_data);
 typedef void (*Kv__DeleteResponse_Closure)
                  (const Kv__DeleteResponse *message,
+                  void *closure_data);
+typedef void (*Kv__IncrementRequest_Closure)
+                 (const Kv__IncrementRequest *message,
+                  void *closure_data);
+typedef void (*Kv__TouchRequest_Closure)
+                 (const Kv__TouchRequest *message,
+                  void *closure_data);
+typedef void (*Kv__TransactRequest__Check_Closure)
+                 (const Kv__TransactRequest__Check *message,
+                  void *closure_data);
+typedef void (*Kv__TransactRequest__Operation_Closure)
+                 (const Kv__TransactRequest__Operation *message,
+                  void *closure_data);
+typedef void (*Kv__TransactRequest_Closure)
+                 (const Kv__TransactRequest *message,
+                  void *closure_data);
+typedef void (*Kv__LockRequest_Closure)
+                 (const Kv__LockRequest *message,
+                  void *closure_data);
+typedef void (*Kv__ScanRequest_Closure)
+                 (const Kv__ScanRequest *message,
+                  void *closure_data);
+typedef void (*Kv__ScanResponse__Item_Closure)
+                 (const Kv__ScanResponse__Item *message,
+                  void *closure_data);
+typedef void (*Kv__ScanResponse_Closure)
+                 (const Kv__ScanResponse *message,
+                  void *closure_data);
+typedef void (*Kv__WatchRequest_Closure)
+                 (const Kv__WatchRequest *message,
+                  void *closure_data);
+typedef void (*Kv__WatchResponse__Change_Closure)
+                 (const Kv__WatchResponse__Change *message,
+                  void *closure_data);
+typedef void (*Kv__WatchResponse_Closure)
+                 (const Kv__WatchResponse *message,
                   void *closure_data);
 typedef void (*Kv__RaiseVersionsRequest_Closure)
                  (const Kv__RaiseVersionsRequest *message,
@@ -1814,6 +2485,30 @@ struct Kv__Kv_Service
                          const Kv__RaiseVersionsRequest *input,
                          Kv__RaiseVersionsResponse_Closure closure,
                          void *closure_data);
+  void (*increment)(Kv__Kv_Service *service,
+                    const Kv__IncrementRequest *input,
+                    Kv__WriteResponse_Closure closure,
+                    void *closure_data);
+  void (*touch)(Kv__Kv_Service *service,
+                const Kv__TouchRequest *input,
+                Kv__WriteResponse_Closure closure,
+                void *closure_data);
+  void (*transact)(Kv__Kv_Service *service,
+                   const Kv__TransactRequest *input,
+                   Kv__WriteResponse_Closure closure,
+                   void *closure_data);
+  void (*lock)(Kv__Kv_Service *service,
+               const Kv__LockRequest *input,
+               Kv__WriteResponse_Closure closure,
+               void *closure_data);
+  void (*scan)(Kv__Kv_Service *service,
+               const Kv__ScanRequest *input,
+               Kv__ScanResponse_Closure closure,
+               void *closure_data);
+  void (*watch)(Kv__Kv_Service *service,
+                const Kv__WatchRequest *input,
+                Kv__WatchResponse_Closure closure,
+                void *closure_data);
 };
 typedef void (*Kv__Kv_ServiceDestroy)(Kv__Kv_Service *);
 void kv__kv__init (Kv__Kv_Service *service,
@@ -1832,7 +2527,13 @@ void kv__kv__init (Kv__Kv_Service *service,
       function_prefix__ ## recover,\
       function_prefix__ ## authenticate,\
       function_prefix__ ## replicate_set,\
-      function_prefix__ ## raise_versions  }
+      function_prefix__ ## raise_versions,\
+      function_prefix__ ## increment,\
+      function_prefix__ ## touch,\
+      function_prefix__ ## transact,\
+      function_prefix__ ## lock,\
+      function_prefix__ ## scan,\
+      function_prefix__ ## watch  }
 void kv__kv__get(ProtobufCService *service,
                  const Kv__GetRequest *input,
                  Kv__GetResponse_Closure closure,
@@ -1877,6 +2578,30 @@ void kv__kv__raise_versions(ProtobufCService *service,
                             const Kv__RaiseVersionsRequest *input,
                             Kv__RaiseVersionsResponse_Closure closure,
                             void *closure_data);
+void kv__kv__increment(ProtobufCService *service,
+                       const Kv__IncrementRequest *input,
+                       Kv__WriteResponse_Closure closure,
+                       void *closure_data);
+void kv__kv__touch(ProtobufCService *service,
+                   const Kv__TouchRequest *input,
+                   Kv__WriteResponse_Closure closure,
+                   void *closure_data);
+void kv__kv__transact(ProtobufCService *service,
+                      const Kv__TransactRequest *input,
+                      Kv__WriteResponse_Closure closure,
+                      void *closure_data);
+void kv__kv__lock(ProtobufCService *service,
+                  const Kv__LockRequest *input,
+                  Kv__WriteResponse_Closure closure,
+                  void *closure_data);
+void kv__kv__scan(ProtobufCService *service,
+                  const Kv__ScanRequest *input,
+                  Kv__ScanResponse_Closure closure,
+                  void *closure_data);
+void kv__kv__watch(ProtobufCService *service,
+                   const Kv__WatchRequest *input,
+                   Kv__WatchResponse_Closure closure,
+                   void *closure_data);
 typedef struct Kv__Peer_Service Kv__Peer_Service;
 struct Kv__Peer_Service
 {
@@ -1942,11 +2667,25 @@ extern const ProtobufCEnumDescriptor    kv__shard_state__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__call_id__descriptor;
+extern const ProtobufCMessageDescriptor kv__condition__descriptor;
 extern const ProtobufCMessageDescriptor kv__set_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__set_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__write_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__replicate_set_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__delete_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__delete_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__increment_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__touch_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__transact_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__transact_request__check__descriptor;
+extern const ProtobufCMessageDescriptor kv__transact_request__operation__descriptor;
+extern const ProtobufCMessageDescriptor kv__lock_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__scan_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__scan_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__scan_response__item__descriptor;
+extern const ProtobufCMessageDescriptor kv__watch_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__watch_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__watch_response__change__descriptor;
 extern const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__raise_versions_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor;

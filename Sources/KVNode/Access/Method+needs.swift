@@ -17,8 +17,8 @@ extension Method {
         switch self {
         case .authenticate, .introduce: .nothing
         case .getStatus, .getShardMap, .getView: .anyPermission
-        case .get, .getShardContents: .permission(.read)
-        case .set, .delete, .replicateSet, .raiseVersions: .permission(.write)
+        case .get, .getShardContents, .scan, .watch: .permission(.read)
+        case .set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock: .permission(.write)
         case .heartbeat, .store, .gather, .passOn: .membership
         case .recover: .permission(.administer)
         default: Method.all.contains { $0.method == self } ? .permission(.administer) : .nothing

@@ -13,8 +13,8 @@ package final class RequestMeter: Sendable {
             100_000_000, 250_000_000, 500_000_000, 1_000_000_000, 2_500_000_000,
         ]
 
-    /// 16 methods for each of the two services, and one place for all others.
-    private static let methodCount = 33
+    /// 32 methods for each of the two services, and one place for all others.
+    private static let methodCount = 65
     private static let codeCount = StatusCode.allCases.count
     /// The sum of the times, then the buckets.
     private static let timeCount = bounds.count + 2
@@ -56,7 +56,7 @@ package final class RequestMeter: Sendable {
 
     @inline(__always)
     private static func index(_ method: Method) -> Int {
-        method.rawValue & 0xfef0 == 0 ? Int(method.rawValue >> 4 | method.rawValue & 0xf) : methodCount - 1
+        method.rawValue & 0xfee0 == 0 ? Int((method.rawValue & 0x100) >> 3 | method.rawValue & 0x1f) : methodCount - 1
     }
 }
 

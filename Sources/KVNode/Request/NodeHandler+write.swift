@@ -18,8 +18,8 @@ extension NodeHandler {
             place: target.place,
             ttlMilliseconds: set.pointee.ttl_ms,
             call: CallID(set.pointee.call),
-            ifVersion: Version(rawValue: set.pointee.if_version),
-            ifAbsent: set.pointee.if_absent != 0,
+            ifVersion: Version(set.pointee.condition),
+            ifAbsent: set.pointee.condition?.pointee.test_case == KV__CONDITION__TEST_ABSENT,
             isWitnessed: exchange.request.pointee.method == .passOn
         )
         let options = Options(
@@ -38,7 +38,7 @@ extension NodeHandler {
             record: StreamEntry.Record(key: delete.pointee.key.view),
             place: target.place,
             call: CallID(delete.pointee.call),
-            ifVersion: Version(rawValue: delete.pointee.if_version)
+            ifVersion: Version(delete.pointee.condition)
         )
         let options = Options(view: delete.pointee.view, durability: DurabilityLevel(delete.pointee.durability))
         return execute(&write, options, of: target.shard, exchange)
@@ -137,5 +137,14 @@ extension NodeHandler {
             return .diskFails
         }
         return stream.publication?.withFailingDisk.isEmpty ?? true ? nil : .noDisk(shard: stream.shard)
+    }
+}
+
+extension Version {
+    /// The version that a condition names, or `.none`.
+    fileprivate init(_ condition: UnsafeMutablePointer<Kv__Condition>?) {
+        self.init(
+            rawValue: condition?.pointee.test_case == KV__CONDITION__TEST_VERSION ? condition!.pointee.version : 0
+        )
     }
 }

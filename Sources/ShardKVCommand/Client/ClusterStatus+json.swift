@@ -30,7 +30,7 @@ extension ClusterStatus {
                     ("cluster", .string(status.cluster)),
                     ("registry", .string(status.registry)),
                     ("problems", .array(status.problems.map(JSON.string))),
-                    ("connections", json(status.connections)),
+                    ("connections", json(status.connections ?? ConnectionUsage())),
                     ("shards", .array(status.shards.map(json))),
                 ]
             )

@@ -25,7 +25,7 @@ extension NodeReading {
     }
 
     private func addConnections(to text: inout MetricsText) {
-        let usage = status.connections
+        let usage = status.connections ?? ConnectionUsage()
         text.add("shardkv_connections_limit", "--max-connections.", Double(usage.limit))
         text.add("shardkv_connections_reserved", "Connections kept for nodes and operators.", Double(usage.reserved))
         text.add("shardkv_connection_memory_bytes", "Incomplete requests and unread answers.", Double(usage.bytes))

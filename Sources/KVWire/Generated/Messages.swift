@@ -1,0 +1,2940 @@
+// Generated from proto/kv.proto by scripts/generate-proto.sh. Do not edit.
+// swift-format-ignore-file
+
+package import CKeyValueProto
+internal import CProtobufC
+package import KVCore
+
+/// Any replica of the key's shard answers: the newest value that was acknowledged before the request was sent, or a
+/// newer one.
+package struct GetRequest: GeneratedMessage, Hashable {
+    package var key: [UInt8]
+    /// Also return the remaining time to live and the version.
+    package var withMetadata: Bool
+    /// Return no value, only what with_metadata adds.
+    package var metadataOnly: Bool
+    /// The node's own record will do, whether or not it may be out of date.
+    package var staleAllowed: Bool
+    /// 0 = a replica that cannot answer passes the request to the primary. Otherwise it answers with the view.
+    package var view: UInt64
+
+    package init(
+        key: [UInt8] = [],
+        withMetadata: Bool = false,
+        metadataOnly: Bool = false,
+        staleAllowed: Bool = false,
+        view: UInt64 = 0
+    ) {
+        self.key = key
+        self.withMetadata = withMetadata
+        self.metadataOnly = metadataOnly
+        self.staleAllowed = staleAllowed
+        self.view = view
+    }
+
+    package init(_ message: Kv__GetRequest) {
+        self.key = [UInt8](message.key.view)
+        self.withMetadata = message.with_metadata != 0
+        self.metadataOnly = message.metadata_only != 0
+        self.staleAllowed = message.stale_allowed != 0
+        self.view = message.view
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 26
+        count += self.key.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetRequest {
+        var message = Kv__GetRequest()
+        kv__get_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetRequest {
+        var message = Self.blank
+        message.key = self.key.viewed
+        message.with_metadata = self.withMetadata ? 1 : 0
+        message.metadata_only = self.metadataOnly ? 1 : 0
+        message.stale_allowed = self.staleAllowed ? 1 : 0
+        message.view = self.view
+        return message
+    }
+}
+
+package struct GetResponse: GeneratedMessage, Hashable {
+    package var value: [UInt8]
+    package var wasFound: Bool
+    /// The fields below are filled when the key has a value and the request asks for metadata.
+    /// 0 = never expires; otherwise rounded up, at least 1.
+    package var ttlMillisecondsRemaining: Int64
+    /// Grows with each write of the key, so it is a fencing token.
+    package var version: Version
+
+    package init(
+        value: [UInt8] = [],
+        wasFound: Bool = false,
+        ttlMillisecondsRemaining: Int64 = 0,
+        version: Version = .none
+    ) {
+        self.value = value
+        self.wasFound = wasFound
+        self.ttlMillisecondsRemaining = ttlMillisecondsRemaining
+        self.version = version
+    }
+
+    package init(_ message: Kv__GetResponse) {
+        self.value = [UInt8](message.value.view)
+        self.wasFound = message.was_found != 0
+        self.ttlMillisecondsRemaining = message.ttl_ms_remaining
+        self.version = Version(rawValue: message.version)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 32
+        count += self.value.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetResponse {
+        var message = Kv__GetResponse()
+        kv__get_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetResponse {
+        var message = Self.blank
+        message.value = self.value.viewed
+        message.was_found = self.wasFound ? 1 : 0
+        message.ttl_ms_remaining = self.ttlMillisecondsRemaining
+        message.version = self.version.rawValue
+        return message
+    }
+}
+
+/// What must hold of a key. A condition that says nothing is INVALID_ARGUMENT: one with no test, with false, or with the
+/// version 0.
+package struct WriteCondition: GeneratedMessage, Hashable {
+    package enum Test: Sendable, Hashable {
+        /// The key has no value.
+        case absent(Bool)
+        /// The key has a value.
+        case present(Bool)
+        /// The key has a value of this version.
+        case version(Version)
+        /// The key has this value.
+        case value([UInt8])
+    }
+
+    package var test: Test?
+
+    package init(
+        test: Test? = nil
+    ) {
+        self.test = test
+    }
+
+    package init(_ message: Kv__Condition) {
+        switch message.test_case.rawValue {
+        case 1: self.test = .absent(message.absent != 0)
+        case 2: self.test = .present(message.present != 0)
+        case 3: self.test = .version(Version(rawValue: message.version))
+        case 4: self.test = .value([UInt8](message.value.view))
+        default: self.test = nil
+        }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 10
+        if case .value(let value) = self.test { count += value.count }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__Condition {
+        var message = Kv__Condition()
+        kv__condition__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__Condition {
+        var message = Self.blank
+        if case .absent(let value) = self.test {
+            message.test_case = .init(1)
+            message.absent = value ? 1 : 0
+        }
+        if case .present(let value) = self.test {
+            message.test_case = .init(2)
+            message.present = value ? 1 : 0
+        }
+        if case .version(let value) = self.test {
+            message.test_case = .init(3)
+            message.version = value.rawValue
+        }
+        if case .value(let value) = self.test {
+            message.test_case = .init(4)
+            message.value = value.viewed
+        }
+        return message
+    }
+}
+
+/// Answered when all replicas of the shard have the write.
+package struct SetRequest: GeneratedMessage, Hashable {
+    package var key: [UInt8]
+    package var value: [UInt8]
+    /// Counts from the moment at which the primary executes the write. 0 = never expires. Negative = INVALID_ARGUMENT.
+    package var ttlMilliseconds: Int64
+    /// 0 = any replica takes the request to the primary. Otherwise a node that is not the primary answers with the view.
+    /// A client sends the number of the view that it knows, or 1 if it knows none.
+    package var view: UInt64
+    /// Missing = each request is a new write.
+    package var call: CallID
+    package var durability: DurabilityLevel
+    /// Missing = the write always happens.
+    package var condition: WriteCondition?
+    /// Return the version of the record.
+    package var withVersion: Bool
+    /// Return was_found, and the value that the key had, also if the condition fails.
+    package var withOldValue: Bool
+    /// A key that has a value keeps its time to live. ttl_ms counts only for a key without one.
+    package var keepTTL: Bool
+
+    package init(
+        key: [UInt8] = [],
+        value: [UInt8] = [],
+        ttlMilliseconds: Int64 = 0,
+        view: UInt64 = 0,
+        call: CallID = .none,
+        durability: DurabilityLevel = .ofServer,
+        condition: WriteCondition? = nil,
+        withVersion: Bool = false,
+        withOldValue: Bool = false,
+        keepTTL: Bool = false
+    ) {
+        self.key = key
+        self.value = value
+        self.ttlMilliseconds = ttlMilliseconds
+        self.view = view
+        self.call = call
+        self.durability = durability
+        self.condition = condition
+        self.withVersion = withVersion
+        self.withOldValue = withOldValue
+        self.keepTTL = keepTTL
+    }
+
+    package init(_ message: Kv__SetRequest) {
+        self.key = [UInt8](message.key.view)
+        self.value = [UInt8](message.value.view)
+        self.ttlMilliseconds = message.ttl_ms
+        self.view = message.view
+        self.call = CallID(message.call)
+        self.durability = DurabilityLevel(message.durability)
+        self.condition = message.condition == nil ? nil : WriteCondition(message.condition!.pointee)
+        self.withVersion = message.with_version != 0
+        self.withOldValue = message.with_old_value != 0
+        self.keepTTL = message.keep_ttl != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 63
+        count += self.key.count
+        count += self.value.count
+        count += self.call.maxEncodedBytes
+        count += self.condition?.maxEncodedBytes ?? 0
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__SetRequest {
+        var message = Kv__SetRequest()
+        kv__set_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__SetRequest {
+        var message = Self.blank
+        message.key = self.key.viewed
+        message.value = self.value.viewed
+        message.ttl_ms = self.ttlMilliseconds
+        message.view = self.view
+        message.call = self.call.stored(in: &arena)
+        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
+        message.condition = self.condition?.stored(in: &arena)
+        message.with_version = self.withVersion ? 1 : 0
+        message.with_old_value = self.withOldValue ? 1 : 0
+        message.keep_ttl = self.keepTTL ? 1 : 0
+        return message
+    }
+}
+
+/// The result of a write. A repeated call gets the same result, so all replicas keep it for a while. The values in one
+/// result may have 1 MiB in all; a write that would return more is RESOURCE_EXHAUSTED, and does not happen.
+package struct MutationResponse: GeneratedMessage, Hashable {
+    /// Nothing was written: the condition failed, the counter's limit refused, or the lock has another owner. For a
+    /// transaction: the operations of `otherwise` ran.
+    package var isConditionFailed: Bool
+    /// If nothing was written: the version of the key's value, or 0 if it has none. Otherwise the version of the new
+    /// record; a Set gives it only on request, and a Delete never. For a transaction: the version of all that it wrote.
+    package var version: Version
+    /// The key had a value before the call. A Set says so only with with_old_value.
+    package var wasFound: Bool
+    /// The value that the key had before the call, where the request asks for it. For Lock: the other owner.
+    package var value: [UInt8]
+    /// Increment: the counter after the call.
+    package var counter: Int64
+    /// Increment, a transaction's Get, and a Lock that has another owner: the key's time to live after the call.
+    /// 0 = never expires; otherwise rounded up, at least 1.
+    package var ttlMillisecondsRemaining: Int64
+    /// Transact: one for each operation that ran, in order.
+    package var results: [MutationResponse]
+    /// A Lock that has another owner: the caller's place in the queue, for its next request.
+    package var ticket: UInt64
+
+    package init(
+        isConditionFailed: Bool = false,
+        version: Version = .none,
+        wasFound: Bool = false,
+        value: [UInt8] = [],
+        counter: Int64 = 0,
+        ttlMillisecondsRemaining: Int64 = 0,
+        results: [MutationResponse] = [],
+        ticket: UInt64 = 0
+    ) {
+        self.isConditionFailed = isConditionFailed
+        self.version = version
+        self.wasFound = wasFound
+        self.value = value
+        self.counter = counter
+        self.ttlMillisecondsRemaining = ttlMillisecondsRemaining
+        self.results = results
+        self.ticket = ticket
+    }
+
+    package init(_ message: Kv__WriteResponse) {
+        self.isConditionFailed = message.condition_failed != 0
+        self.version = Version(rawValue: message.version)
+        self.wasFound = message.was_found != 0
+        self.value = [UInt8](message.value.view)
+        self.counter = message.counter
+        self.ttlMillisecondsRemaining = message.ttl_ms_remaining
+        self.results = UnsafeBufferPointer(start: message.results, count: message.n_results).map { MutationResponse($0!.pointee) }
+        self.ticket = message.ticket
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 64
+        count += self.value.count
+        count += 7 * self.results.count
+        for element in self.results { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__WriteResponse {
+        var message = Kv__WriteResponse()
+        kv__write_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__WriteResponse {
+        var message = Self.blank
+        message.condition_failed = self.isConditionFailed ? 1 : 0
+        message.version = self.version.rawValue
+        message.was_found = self.wasFound ? 1 : 0
+        message.value = self.value.viewed
+        message.counter = self.counter
+        message.ttl_ms_remaining = self.ttlMillisecondsRemaining
+        message.n_results = self.results.count
+        message.results = arena.list(self.results) { element, arena in element.stored(in: &arena) }
+        message.ticket = self.ticket
+        return message
+    }
+}
+
+/// The replicating client sends one Set to all replicas of a view, joining ones included. The request has a call id, the
+/// view's number, no condition and none of the fields after it, and is not durable.
+package struct ReplicateSetResponse: GeneratedMessage, Hashable {
+    /// The Set is done when all replicas of the view have taken it. Otherwise send it as a Set, with the same call id.
+    package var isTaken: Bool
+
+    package init(
+        isTaken: Bool = false
+    ) {
+        self.isTaken = isTaken
+    }
+
+    package init(_ message: Kv__ReplicateSetResponse) {
+        self.isTaken = message.taken != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        3
+    }
+
+    @inline(__always)
+    static var blank: Kv__ReplicateSetResponse {
+        var message = Kv__ReplicateSetResponse()
+        kv__replicate_set_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ReplicateSetResponse {
+        var message = Self.blank
+        message.taken = self.isTaken ? 1 : 0
+        return message
+    }
+}
+
+/// The fields are those of SetRequest.
+package struct DeleteRequest: GeneratedMessage, Hashable {
+    package var key: [UInt8]
+    package var view: UInt64
+    package var call: CallID
+    package var durability: DurabilityLevel
+    package var condition: WriteCondition?
+    package var withOldValue: Bool
+
+    package init(
+        key: [UInt8] = [],
+        view: UInt64 = 0,
+        call: CallID = .none,
+        durability: DurabilityLevel = .ofServer,
+        condition: WriteCondition? = nil,
+        withOldValue: Bool = false
+    ) {
+        self.key = key
+        self.view = view
+        self.call = call
+        self.durability = durability
+        self.condition = condition
+        self.withOldValue = withOldValue
+    }
+
+    package init(_ message: Kv__DeleteRequest) {
+        self.key = [UInt8](message.key.view)
+        self.view = message.view
+        self.call = CallID(message.call)
+        self.durability = DurabilityLevel(message.durability)
+        self.condition = message.condition == nil ? nil : WriteCondition(message.condition!.pointee)
+        self.withOldValue = message.with_old_value != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 38
+        count += self.key.count
+        count += self.call.maxEncodedBytes
+        count += self.condition?.maxEncodedBytes ?? 0
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__DeleteRequest {
+        var message = Kv__DeleteRequest()
+        kv__delete_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__DeleteRequest {
+        var message = Self.blank
+        message.key = self.key.viewed
+        message.view = self.view
+        message.call = self.call.stored(in: &arena)
+        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
+        message.condition = self.condition?.stored(in: &arena)
+        message.with_old_value = self.withOldValue ? 1 : 0
+        return message
+    }
+}
+
+/// Adds to a counter: a value that is a signed 64-bit integer in decimal digits. A key without a value counts as 0.
+/// Another value is FAILED_PRECONDITION, and a sum beyond 64 bits is OUT_OF_RANGE; then nothing is written.
+package struct IncrementRequest: GeneratedMessage, Hashable {
+    package var key: [UInt8]
+    /// Negative subtracts.
+    package var amount: Int64
+    /// For a new counter; one that exists keeps its time to live. 0 = never expires.
+    package var ttlMilliseconds: Int64
+    /// The next three fields are those of SetRequest.
+    package var view: UInt64
+    package var call: CallID
+    package var durability: DurabilityLevel
+    /// The counter stays as it is if the sum would be above this; with a negative amount, below it.
+    package var limit: Int64?
+
+    package init(
+        key: [UInt8] = [],
+        amount: Int64 = 0,
+        ttlMilliseconds: Int64 = 0,
+        view: UInt64 = 0,
+        call: CallID = .none,
+        durability: DurabilityLevel = .ofServer,
+        limit: Int64? = nil
+    ) {
+        self.key = key
+        self.amount = amount
+        self.ttlMilliseconds = ttlMilliseconds
+        self.view = view
+        self.call = call
+        self.durability = durability
+        self.limit = limit
+    }
+
+    package init(_ message: Kv__IncrementRequest) {
+        self.key = [UInt8](message.key.view)
+        self.amount = message.amount
+        self.ttlMilliseconds = message.ttl_ms
+        self.view = message.view
+        self.call = CallID(message.call)
+        self.durability = DurabilityLevel(message.durability)
+        switch message.bound_case.rawValue {
+        case 7: self.limit = .some(message.limit)
+        default: self.limit = nil
+        }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 64
+        count += self.key.count
+        count += self.call.maxEncodedBytes
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__IncrementRequest {
+        var message = Kv__IncrementRequest()
+        kv__increment_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__IncrementRequest {
+        var message = Self.blank
+        message.key = self.key.viewed
+        message.amount = self.amount
+        message.ttl_ms = self.ttlMilliseconds
+        message.view = self.view
+        message.call = self.call.stored(in: &arena)
+        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
+        if case .some(let value) = self.limit {
+            message.bound_case = .init(7)
+            message.limit = value
+        }
+        return message
+    }
+}
+
+/// Gives a key a new time to live, and so a new version. A key without a value stays without one: was_found is false.
+package struct TouchRequest: GeneratedMessage, Hashable {
+    package var key: [UInt8]
+    /// Also return the value: a Get that touches.
+    package var withValue: Bool
+    /// The fields below are those of SetRequest.
+    package var ttlMilliseconds: Int64
+    package var view: UInt64
+    package var call: CallID
+    package var durability: DurabilityLevel
+    package var condition: WriteCondition?
+
+    package init(
+        key: [UInt8] = [],
+        withValue: Bool = false,
+        ttlMilliseconds: Int64 = 0,
+        view: UInt64 = 0,
+        call: CallID = .none,
+        durability: DurabilityLevel = .ofServer,
+        condition: WriteCondition? = nil
+    ) {
+        self.key = key
+        self.withValue = withValue
+        self.ttlMilliseconds = ttlMilliseconds
+        self.view = view
+        self.call = call
+        self.durability = durability
+        self.condition = condition
+    }
+
+    package init(_ message: Kv__TouchRequest) {
+        self.key = [UInt8](message.key.view)
+        self.withValue = message.with_value != 0
+        self.ttlMilliseconds = message.ttl_ms
+        self.view = message.view
+        self.call = CallID(message.call)
+        self.durability = DurabilityLevel(message.durability)
+        self.condition = message.condition == nil ? nil : WriteCondition(message.condition!.pointee)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 50
+        count += self.key.count
+        count += self.call.maxEncodedBytes
+        count += self.condition?.maxEncodedBytes ?? 0
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__TouchRequest {
+        var message = Kv__TouchRequest()
+        kv__touch_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__TouchRequest {
+        var message = Self.blank
+        message.key = self.key.viewed
+        message.with_value = self.withValue ? 1 : 0
+        message.ttl_ms = self.ttlMilliseconds
+        message.view = self.view
+        message.call = self.call.stored(in: &arena)
+        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
+        message.condition = self.condition?.stored(in: &arena)
+        return message
+    }
+}
+
+/// Checks conditions, and then runs operations, all as one step. All keys must be of one shard: in a map with hashTags,
+/// give them the same {tag}. Each list has at most 128 items. If an operation is an error, nothing is written.
+package struct TransactRequest: GeneratedMessage, Hashable {
+    package var checks: [TransactRequest.Check]
+    /// They run if all checks hold.
+    package var then: [TransactRequest.Operation]
+    /// They run if a check fails.
+    package var otherwise: [TransactRequest.Operation]
+    /// The fields below are those of SetRequest.
+    package var view: UInt64
+    package var call: CallID
+    package var durability: DurabilityLevel
+
+    package init(
+        checks: [TransactRequest.Check] = [],
+        then: [TransactRequest.Operation] = [],
+        otherwise: [TransactRequest.Operation] = [],
+        view: UInt64 = 0,
+        call: CallID = .none,
+        durability: DurabilityLevel = .ofServer
+    ) {
+        self.checks = checks
+        self.then = then
+        self.otherwise = otherwise
+        self.view = view
+        self.call = call
+        self.durability = durability
+    }
+
+    package init(_ message: Kv__TransactRequest) {
+        self.checks = UnsafeBufferPointer(start: message.checks, count: message.n_checks).map { TransactRequest.Check($0!.pointee) }
+        self.then = UnsafeBufferPointer(start: message.then, count: message.n_then).map { TransactRequest.Operation($0!.pointee) }
+        self.otherwise = UnsafeBufferPointer(start: message.otherwise, count: message.n_otherwise).map { TransactRequest.Operation($0!.pointee) }
+        self.view = message.view
+        self.call = CallID(message.call)
+        self.durability = DurabilityLevel(message.durability)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 42
+        count += 7 * self.checks.count
+        for element in self.checks { count += element.maxEncodedBytes }
+        count += 7 * self.then.count
+        for element in self.then { count += element.maxEncodedBytes }
+        count += 7 * self.otherwise.count
+        for element in self.otherwise { count += element.maxEncodedBytes }
+        count += self.call.maxEncodedBytes
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__TransactRequest {
+        var message = Kv__TransactRequest()
+        kv__transact_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__TransactRequest {
+        var message = Self.blank
+        message.n_checks = self.checks.count
+        message.checks = arena.list(self.checks) { element, arena in element.stored(in: &arena) }
+        message.n_then = self.then.count
+        message.then = arena.list(self.then) { element, arena in element.stored(in: &arena) }
+        message.n_otherwise = self.otherwise.count
+        message.otherwise = arena.list(self.otherwise) { element, arena in element.stored(in: &arena) }
+        message.view = self.view
+        message.call = self.call.stored(in: &arena)
+        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
+        return message
+    }
+}
+
+extension TransactRequest {
+    package struct Check: GeneratedMessage, Hashable {
+        package var key: [UInt8]
+        package var condition: WriteCondition?
+
+        package init(
+            key: [UInt8] = [],
+            condition: WriteCondition? = nil
+        ) {
+            self.key = key
+            self.condition = condition
+        }
+
+        package init(_ message: Kv__TransactRequest__Check) {
+            self.key = [UInt8](message.key.view)
+            self.condition = message.condition == nil ? nil : WriteCondition(message.condition!.pointee)
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 14
+            count += self.key.count
+            count += self.condition?.maxEncodedBytes ?? 0
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__TransactRequest__Check {
+            var message = Kv__TransactRequest__Check()
+            kv__transact_request__check__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__TransactRequest__Check {
+            var message = Self.blank
+            message.key = self.key.viewed
+            message.condition = self.condition?.stored(in: &arena)
+            return message
+        }
+    }
+}
+
+extension TransactRequest {
+    /// An operation sees what those before it wrote. It has no view, call or durability of its own. The result of a Get
+    /// has was_found, value, version and ttl_ms_remaining.
+    package struct Operation: GeneratedMessage, Hashable {
+        package enum Request: Sendable, Hashable {
+            case get(GetRequest)
+            case set(SetRequest)
+            case delete(DeleteRequest)
+            case increment(IncrementRequest)
+            case touch(TouchRequest)
+        }
+
+        package var request: Request?
+
+        package init(
+            request: Request? = nil
+        ) {
+            self.request = request
+        }
+
+        package init(_ message: Kv__TransactRequest__Operation) {
+            switch message.request_case.rawValue {
+            case 1: self.request = .get(GetRequest(message.get!.pointee))
+            case 2: self.request = .set(SetRequest(message.set!.pointee))
+            case 3: self.request = .delete(DeleteRequest(message.delete_!.pointee))
+            case 4: self.request = .increment(IncrementRequest(message.increment!.pointee))
+            case 5: self.request = .touch(TouchRequest(message.touch!.pointee))
+            default: self.request = nil
+            }
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 7
+            if case .get(let value) = self.request { count += value.maxEncodedBytes }
+            if case .set(let value) = self.request { count += value.maxEncodedBytes }
+            if case .delete(let value) = self.request { count += value.maxEncodedBytes }
+            if case .increment(let value) = self.request { count += value.maxEncodedBytes }
+            if case .touch(let value) = self.request { count += value.maxEncodedBytes }
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__TransactRequest__Operation {
+            var message = Kv__TransactRequest__Operation()
+            kv__transact_request__operation__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__TransactRequest__Operation {
+            var message = Self.blank
+            if case .get(let value) = self.request {
+                message.request_case = .init(1)
+                message.get = value.stored(in: &arena)
+            }
+            if case .set(let value) = self.request {
+                message.request_case = .init(2)
+                message.set = value.stored(in: &arena)
+            }
+            if case .delete(let value) = self.request {
+                message.request_case = .init(3)
+                message.delete_ = value.stored(in: &arena)
+            }
+            if case .increment(let value) = self.request {
+                message.request_case = .init(4)
+                message.increment = value.stored(in: &arena)
+            }
+            if case .touch(let value) = self.request {
+                message.request_case = .init(5)
+                message.touch = value.stored(in: &arena)
+            }
+            return message
+        }
+    }
+}
+
+/// Takes a lock: a key whose value names its owner. If the key has no value, or has this owner already, the owner
+/// becomes its value, and the new version is the fencing token. Otherwise the request waits for its turn. To renew the
+/// lock, send Touch, and to release it, Delete, each with the condition that the value is the owner.
+package struct LockRequest: GeneratedMessage, Hashable {
+    package var key: [UInt8]
+    /// Not empty, and different for each caller that wants the lock.
+    package var owner: [UInt8]
+    /// Above 0. Counts from the moment at which the caller gets the lock, which may be long after it asked.
+    package var ttlMilliseconds: Int64
+    /// The next three fields are those of SetRequest.
+    package var view: UInt64
+    package var call: CallID
+    package var durability: DurabilityLevel
+    /// How long to wait before the answer is condition_failed; more than 10,000 counts as 10,000. To wait longer, send a
+    /// new call with the answer's ticket.
+    package var waitMilliseconds: Int
+    /// The least ticket gets the lock first. 0 = the primary gives one: its clock in microseconds since 1970.
+    package var ticket: UInt64
+
+    package init(
+        key: [UInt8] = [],
+        owner: [UInt8] = [],
+        ttlMilliseconds: Int64 = 0,
+        view: UInt64 = 0,
+        call: CallID = .none,
+        durability: DurabilityLevel = .ofServer,
+        waitMilliseconds: Int = 0,
+        ticket: UInt64 = 0
+    ) {
+        self.key = key
+        self.owner = owner
+        self.ttlMilliseconds = ttlMilliseconds
+        self.view = view
+        self.call = call
+        self.durability = durability
+        self.waitMilliseconds = waitMilliseconds
+        self.ticket = ticket
+    }
+
+    package init(_ message: Kv__LockRequest) {
+        self.key = [UInt8](message.key.view)
+        self.owner = [UInt8](message.owner.view)
+        self.ttlMilliseconds = message.ttl_ms
+        self.view = message.view
+        self.call = CallID(message.call)
+        self.durability = DurabilityLevel(message.durability)
+        self.waitMilliseconds = Int(clamping: message.wait_ms)
+        self.ticket = message.ticket
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 64
+        count += self.key.count
+        count += self.owner.count
+        count += self.call.maxEncodedBytes
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__LockRequest {
+        var message = Kv__LockRequest()
+        kv__lock_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__LockRequest {
+        var message = Self.blank
+        message.key = self.key.viewed
+        message.owner = self.owner.viewed
+        message.ttl_ms = self.ttlMilliseconds
+        message.view = self.view
+        message.call = self.call.stored(in: &arena)
+        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
+        message.wait_ms = UInt32(clamping: self.waitMilliseconds)
+        message.ticket = self.ticket
+        return message
+    }
+}
+
+/// Lists the keys of the whole cluster that begin with a prefix, a page at a time and in no order. Any node answers. A
+/// key that has a value from the first page to the last comes at least once.
+package struct ScanRequest: GeneratedMessage, Hashable {
+    /// Empty = all keys.
+    package var prefix: [UInt8]
+    /// Empty = from the start; otherwise next_page_token of the page before, from any node.
+    package var pageToken: [UInt8]
+    /// Return no values, only their sizes.
+    package var keysOnly: Bool
+    /// A page ends once its keys and values reach this many bytes, or earlier: it may even be empty. 0 = 256 KiB.
+    package var maxPageBytes: Int
+
+    package init(
+        prefix: [UInt8] = [],
+        pageToken: [UInt8] = [],
+        keysOnly: Bool = false,
+        maxPageBytes: Int = 0
+    ) {
+        self.prefix = prefix
+        self.pageToken = pageToken
+        self.keysOnly = keysOnly
+        self.maxPageBytes = maxPageBytes
+    }
+
+    package init(_ message: Kv__ScanRequest) {
+        self.prefix = [UInt8](message.prefix.view)
+        self.pageToken = [UInt8](message.page_token.view)
+        self.keysOnly = message.keys_only != 0
+        self.maxPageBytes = Int(clamping: message.max_page_bytes)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 24
+        count += self.prefix.count
+        count += self.pageToken.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__ScanRequest {
+        var message = Kv__ScanRequest()
+        kv__scan_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ScanRequest {
+        var message = Self.blank
+        message.prefix = self.prefix.viewed
+        message.page_token = self.pageToken.viewed
+        message.keys_only = self.keysOnly ? 1 : 0
+        message.max_page_bytes = UInt32(clamping: self.maxPageBytes)
+        return message
+    }
+}
+
+package struct ScanResponse: GeneratedMessage, Hashable {
+    package var items: [ScanResponse.Item]
+    /// Empty = this was the last page.
+    package var nextPageToken: [UInt8]
+    /// The shard of the next page. A request to its primary saves a hop.
+    package var nextShard: Int
+
+    package init(
+        items: [ScanResponse.Item] = [],
+        nextPageToken: [UInt8] = [],
+        nextShard: Int = 0
+    ) {
+        self.items = items
+        self.nextPageToken = nextPageToken
+        self.nextShard = nextShard
+    }
+
+    package init(_ message: Kv__ScanResponse) {
+        self.items = UnsafeBufferPointer(start: message.items, count: message.n_items).map { ScanResponse.Item($0!.pointee) }
+        self.nextPageToken = [UInt8](message.next_page_token.view)
+        self.nextShard = Int(clamping: message.next_shard)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 26
+        count += 7 * self.items.count
+        for element in self.items { count += element.maxEncodedBytes }
+        count += self.nextPageToken.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__ScanResponse {
+        var message = Kv__ScanResponse()
+        kv__scan_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ScanResponse {
+        var message = Self.blank
+        message.n_items = self.items.count
+        message.items = arena.list(self.items) { element, arena in element.stored(in: &arena) }
+        message.next_page_token = self.nextPageToken.viewed
+        message.next_shard = Int32(clamping: self.nextShard)
+        return message
+    }
+}
+
+extension ScanResponse {
+    package struct Item: GeneratedMessage, Hashable {
+        package var key: [UInt8]
+        package var value: [UInt8]
+        /// 0 = never expires; otherwise rounded up, at least 1.
+        package var ttlMillisecondsRemaining: Int64
+        package var version: Version
+        package var valueBytes: Int
+
+        package init(
+            key: [UInt8] = [],
+            value: [UInt8] = [],
+            ttlMillisecondsRemaining: Int64 = 0,
+            version: Version = .none,
+            valueBytes: Int = 0
+        ) {
+            self.key = key
+            self.value = value
+            self.ttlMillisecondsRemaining = ttlMillisecondsRemaining
+            self.version = version
+            self.valueBytes = valueBytes
+        }
+
+        package init(_ message: Kv__ScanResponse__Item) {
+            self.key = [UInt8](message.key.view)
+            self.value = [UInt8](message.value.view)
+            self.ttlMillisecondsRemaining = message.ttl_ms_remaining
+            self.version = Version(rawValue: message.version)
+            self.valueBytes = Int(clamping: message.value_bytes)
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 43
+            count += self.key.count
+            count += self.value.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__ScanResponse__Item {
+            var message = Kv__ScanResponse__Item()
+            kv__scan_response__item__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__ScanResponse__Item {
+            var message = Self.blank
+            message.key = self.key.viewed
+            message.value = self.value.viewed
+            message.ttl_ms_remaining = self.ttlMillisecondsRemaining
+            message.version = self.version.rawValue
+            message.value_bytes = UInt32(clamping: self.valueBytes)
+            return message
+        }
+    }
+}
+
+/// Waits for committed changes of a key, or of all keys with a prefix. Any node answers. Send the request again with
+/// each answer's cursor. The changes of one key come in order and arrive at its newest state, but may skip states
+/// between.
+package struct WatchRequest: GeneratedMessage, Hashable {
+    package var key: [UInt8]
+    /// `key` is a prefix; an empty one means all keys.
+    package var isPrefix: Bool
+    /// Empty = begin; otherwise the cursor of the answer before, from any node. An answer to an empty cursor never waits.
+    package var cursor: [UInt8]
+    /// With an empty cursor: report the changes with a greater version. Versions count in each shard, so all keys that are
+    /// watched must be of one shard. 0 = from now.
+    package var after: Version
+    /// With an empty cursor: first report the values that are there, as changes.
+    package var withExisting: Bool
+    /// How long to wait for a change before an answer without one; 0, or more than 20,000, counts as 20,000.
+    package var waitMilliseconds: Int
+
+    package init(
+        key: [UInt8] = [],
+        isPrefix: Bool = false,
+        cursor: [UInt8] = [],
+        after: Version = .none,
+        withExisting: Bool = false,
+        waitMilliseconds: Int = 0
+    ) {
+        self.key = key
+        self.isPrefix = isPrefix
+        self.cursor = cursor
+        self.after = after
+        self.withExisting = withExisting
+        self.waitMilliseconds = waitMilliseconds
+    }
+
+    package init(_ message: Kv__WatchRequest) {
+        self.key = [UInt8](message.key.view)
+        self.isPrefix = message.is_prefix != 0
+        self.cursor = [UInt8](message.cursor.view)
+        self.after = Version(rawValue: message.after)
+        self.withExisting = message.with_existing != 0
+        self.waitMilliseconds = Int(clamping: message.wait_ms)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 37
+        count += self.key.count
+        count += self.cursor.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__WatchRequest {
+        var message = Kv__WatchRequest()
+        kv__watch_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__WatchRequest {
+        var message = Self.blank
+        message.key = self.key.viewed
+        message.is_prefix = self.isPrefix ? 1 : 0
+        message.cursor = self.cursor.viewed
+        message.after = self.after.rawValue
+        message.with_existing = self.withExisting ? 1 : 0
+        message.wait_ms = UInt32(clamping: self.waitMilliseconds)
+        return message
+    }
+}
+
+package struct WatchResponse: GeneratedMessage, Hashable {
+    package var changes: [WatchResponse.Change]
+    package var cursor: [UInt8]
+    /// The cluster cannot know what was deleted since the cursor. Forget what you know of the keys, and begin again with
+    /// an empty cursor and with_existing.
+    package var beginAgain: Bool
+
+    package init(
+        changes: [WatchResponse.Change] = [],
+        cursor: [UInt8] = [],
+        beginAgain: Bool = false
+    ) {
+        self.changes = changes
+        self.cursor = cursor
+        self.beginAgain = beginAgain
+    }
+
+    package init(_ message: Kv__WatchResponse) {
+        self.changes = UnsafeBufferPointer(start: message.changes, count: message.n_changes).map { WatchResponse.Change($0!.pointee) }
+        self.cursor = [UInt8](message.cursor.view)
+        self.beginAgain = message.begin_again != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 17
+        count += 7 * self.changes.count
+        for element in self.changes { count += element.maxEncodedBytes }
+        count += self.cursor.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__WatchResponse {
+        var message = Kv__WatchResponse()
+        kv__watch_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__WatchResponse {
+        var message = Self.blank
+        message.n_changes = self.changes.count
+        message.changes = arena.list(self.changes) { element, arena in element.stored(in: &arena) }
+        message.cursor = self.cursor.viewed
+        message.begin_again = self.beginAgain ? 1 : 0
+        return message
+    }
+}
+
+extension WatchResponse {
+    package struct Change: GeneratedMessage, Hashable {
+        package var key: [UInt8]
+        package var value: [UInt8]
+        /// 0 = never expires; otherwise rounded up, at least 1.
+        package var ttlMillisecondsRemaining: Int64
+        package var version: Version
+        /// The key was deleted, or it expired.
+        package var deleted: Bool
+
+        package init(
+            key: [UInt8] = [],
+            value: [UInt8] = [],
+            ttlMillisecondsRemaining: Int64 = 0,
+            version: Version = .none,
+            deleted: Bool = false
+        ) {
+            self.key = key
+            self.value = value
+            self.ttlMillisecondsRemaining = ttlMillisecondsRemaining
+            self.version = version
+            self.deleted = deleted
+        }
+
+        package init(_ message: Kv__WatchResponse__Change) {
+            self.key = [UInt8](message.key.view)
+            self.value = [UInt8](message.value.view)
+            self.ttlMillisecondsRemaining = message.ttl_ms_remaining
+            self.version = Version(rawValue: message.version)
+            self.deleted = message.deleted != 0
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 39
+            count += self.key.count
+            count += self.value.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__WatchResponse__Change {
+            var message = Kv__WatchResponse__Change()
+            kv__watch_response__change__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__WatchResponse__Change {
+            var message = Self.blank
+            message.key = self.key.viewed
+            message.value = self.value.viewed
+            message.ttl_ms_remaining = self.ttlMillisecondsRemaining
+            message.version = self.version.rawValue
+            message.deleted = self.deleted ? 1 : 0
+            return message
+        }
+    }
+}
+
+/// Asks a shard's primary to give only versions above this one from now on, as a restore must. It answers notReady until
+/// the shard has a view that does.
+package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
+    package var shard: Int
+    package var above: Version
+
+    package init(
+        shard: Int = 0,
+        above: Version = .none
+    ) {
+        self.shard = shard
+        self.above = above
+    }
+
+    package init(_ message: Kv__RaiseVersionsRequest) {
+        self.shard = Int(clamping: message.shard)
+        self.above = Version(rawValue: message.above)
+    }
+
+    package var maxEncodedBytes: Int {
+        22
+    }
+
+    @inline(__always)
+    static var blank: Kv__RaiseVersionsRequest {
+        var message = Kv__RaiseVersionsRequest()
+        kv__raise_versions_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__RaiseVersionsRequest {
+        var message = Self.blank
+        message.shard = Int32(clamping: self.shard)
+        message.above = self.above.rawValue
+        return message
+    }
+}
+
+package struct RaiseVersionsResponse: GeneratedMessage, Hashable {
+
+    package init(
+    ) {
+    }
+
+    package init(_ message: Kv__RaiseVersionsResponse) {
+    }
+
+    package var maxEncodedBytes: Int {
+        1
+    }
+
+    @inline(__always)
+    static var blank: Kv__RaiseVersionsResponse {
+        var message = Kv__RaiseVersionsResponse()
+        kv__raise_versions_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__RaiseVersionsResponse {
+        Self.blank
+    }
+}
+
+package struct GetShardContentsRequest: GeneratedMessage, Hashable {
+    package var shard: Int
+    /// Empty = from the start; otherwise next_page_token of the page before, from the same server.
+    package var pageToken: [UInt8]
+    /// A page ends once its keys and values reach this many bytes, or earlier: it may even be empty, with a token for the
+    /// next one. 0 = everything in one response; RESOURCE_EXHAUSTED if that is larger than a frame.
+    package var maxPageBytes: Int
+    /// Only servers of the cluster may send it.
+    package var copy: ShardCopy?
+
+    package init(
+        shard: Int = 0,
+        pageToken: [UInt8] = [],
+        maxPageBytes: Int = 0,
+        copy: ShardCopy? = nil
+    ) {
+        self.shard = shard
+        self.pageToken = pageToken
+        self.maxPageBytes = maxPageBytes
+        self.copy = copy
+    }
+
+    package init(_ message: Kv__GetShardContentsRequest) {
+        self.shard = Int(clamping: message.shard)
+        self.pageToken = [UInt8](message.page_token.view)
+        self.maxPageBytes = Int(clamping: message.max_page_bytes)
+        self.copy = message.copy == nil ? nil : ShardCopy(message.copy!.pointee)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 33
+        count += self.pageToken.count
+        count += self.copy?.maxEncodedBytes ?? 0
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetShardContentsRequest {
+        var message = Kv__GetShardContentsRequest()
+        kv__get_shard_contents_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetShardContentsRequest {
+        var message = Self.blank
+        message.shard = Int32(clamping: self.shard)
+        message.page_token = self.pageToken.viewed
+        message.max_page_bytes = UInt32(clamping: self.maxPageBytes)
+        message.copy = self.copy?.stored(in: &arena)
+        return message
+    }
+}
+
+/// What a server that copies a shard asks for.
+package struct ShardCopy: GeneratedMessage, Hashable {
+    package var part: ShardCopy.Part
+    /// The recipient must know this view, or a newer one.
+    package var view: UInt64
+    /// RECORDS: only those with a greater version.
+    package var since: Version
+    /// RECORDS: only those of these buckets of the digests, a bit for each; empty = of all.
+    package var buckets: [UInt8]
+
+    package init(
+        part: ShardCopy.Part = .records,
+        view: UInt64 = 0,
+        since: Version = .none,
+        buckets: [UInt8] = []
+    ) {
+        self.part = part
+        self.view = view
+        self.since = since
+        self.buckets = buckets
+    }
+
+    package init(_ message: Kv__ShardCopy) {
+        self.part = ShardCopy.Part(message.part)
+        self.view = message.view
+        self.since = Version(rawValue: message.since)
+        self.buckets = [UInt8](message.buckets.view)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 31
+        count += self.buckets.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__ShardCopy {
+        var message = Kv__ShardCopy()
+        kv__shard_copy__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ShardCopy {
+        var message = Self.blank
+        message.part = Kv__ShardCopy__Part(UInt32(self.part.rawValue))
+        message.view = self.view
+        message.since = self.since.rawValue
+        message.buckets = self.buckets.viewed
+        return message
+    }
+}
+
+package struct GetShardContentsResponse: GeneratedMessage, Hashable {
+    package var values: [ShardValue]
+    /// Empty = this was the last page.
+    package var nextPageToken: [UInt8]
+    /// The fields below are for servers.
+    /// The version of the shard's newest removed tombstone.
+    package var horizon: Version
+    /// A word for each bucket; replicas that have the same values there have the same word.
+    package var digests: [UInt64]
+    /// A part of the shard's call table.
+    package var calls: [UInt8]
+    /// The sender's wall clock, in milliseconds since 1970.
+    package var wallMilliseconds: UInt64
+
+    package init(
+        values: [ShardValue] = [],
+        nextPageToken: [UInt8] = [],
+        horizon: Version = .none,
+        digests: [UInt64] = [],
+        calls: [UInt8] = [],
+        wallMilliseconds: UInt64 = 0
+    ) {
+        self.values = values
+        self.nextPageToken = nextPageToken
+        self.horizon = horizon
+        self.digests = digests
+        self.calls = calls
+        self.wallMilliseconds = wallMilliseconds
+    }
+
+    package init(_ message: Kv__GetShardContentsResponse) {
+        self.values = UnsafeBufferPointer(start: message.values, count: message.n_values).map { ShardValue($0!.pointee) }
+        self.nextPageToken = [UInt8](message.next_page_token.view)
+        self.horizon = Version(rawValue: message.horizon)
+        self.digests = UnsafeBufferPointer(start: message.digests, count: message.n_digests).map { $0 }
+        self.calls = [UInt8](message.calls.view)
+        self.wallMilliseconds = message.wall_ms
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 48
+        count += 7 * self.values.count
+        for element in self.values { count += element.maxEncodedBytes }
+        count += self.nextPageToken.count
+        count += 10 * self.digests.count
+        count += self.calls.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetShardContentsResponse {
+        var message = Kv__GetShardContentsResponse()
+        kv__get_shard_contents_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetShardContentsResponse {
+        var message = Self.blank
+        message.n_values = self.values.count
+        message.values = arena.list(self.values) { element, arena in element.stored(in: &arena) }
+        message.next_page_token = self.nextPageToken.viewed
+        message.horizon = self.horizon.rawValue
+        message.n_digests = self.digests.count
+        message.digests = arena.list(self.digests) { element, arena in element }
+        message.calls = self.calls.viewed
+        message.wall_ms = self.wallMilliseconds
+        return message
+    }
+}
+
+package struct ShardValue: GeneratedMessage, Hashable {
+    package var key: [UInt8]
+    package var value: [UInt8]
+    /// 0 = never expires; otherwise rounded up, at least 1.
+    package var ttlMillisecondsRemaining: Int64
+    package var version: Version
+    /// A tombstone. Only servers get them.
+    package var deleted: Bool
+
+    package init(
+        key: [UInt8] = [],
+        value: [UInt8] = [],
+        ttlMillisecondsRemaining: Int64 = 0,
+        version: Version = .none,
+        deleted: Bool = false
+    ) {
+        self.key = key
+        self.value = value
+        self.ttlMillisecondsRemaining = ttlMillisecondsRemaining
+        self.version = version
+        self.deleted = deleted
+    }
+
+    package init(_ message: Kv__GetShardContentsResponse__GetShardValue) {
+        self.key = [UInt8](message.key.view)
+        self.value = [UInt8](message.value.view)
+        self.ttlMillisecondsRemaining = message.ttl_ms_remaining
+        self.version = Version(rawValue: message.version)
+        self.deleted = message.deleted != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 39
+        count += self.key.count
+        count += self.value.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetShardContentsResponse__GetShardValue {
+        var message = Kv__GetShardContentsResponse__GetShardValue()
+        kv__get_shard_contents_response__get_shard_value__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetShardContentsResponse__GetShardValue {
+        var message = Self.blank
+        message.key = self.key.viewed
+        message.value = self.value.viewed
+        message.ttl_ms_remaining = self.ttlMillisecondsRemaining
+        message.version = self.version.rawValue
+        message.deleted = self.deleted ? 1 : 0
+        return message
+    }
+}
+
+package struct GetStatusRequest: GeneratedMessage, Hashable {
+
+    package init(
+    ) {
+    }
+
+    package init(_ message: Kv__GetStatusRequest) {
+    }
+
+    package var maxEncodedBytes: Int {
+        1
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetStatusRequest {
+        var message = Kv__GetStatusRequest()
+        kv__get_status_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetStatusRequest {
+        Self.blank
+    }
+}
+
+package struct GetStatusResponse: GeneratedMessage, Hashable {
+    package var node: String
+    package var serverVersion: String
+    package var mapEpoch: UInt64
+    package var shardCount: Int
+    package var uptimeMilliseconds: UInt64
+    package var memoryBytes: UInt64
+    /// 0 = unlimited.
+    package var memoryLimitBytes: UInt64
+    package var shards: [ShardStatus]
+    /// Why the newest shard map was refused; empty = it is in force.
+    package var mapError: String
+    /// The server is shutting down.
+    package var isDraining: Bool
+    /// The cluster's identifier.
+    package var cluster: String
+    /// Where the views are kept: a directory, or etcd's addresses.
+    package var registry: String
+    /// What an operator should know of, in words, with the command that helps.
+    package var problems: [String]
+    package var connections: ConnectionUsage?
+    /// What has happened in the last day, and keeps nobody from anything now: records that were lost.
+    package var notices: [String]
+
+    package init(
+        node: String = "",
+        serverVersion: String = "",
+        mapEpoch: UInt64 = 0,
+        shardCount: Int = 0,
+        uptimeMilliseconds: UInt64 = 0,
+        memoryBytes: UInt64 = 0,
+        memoryLimitBytes: UInt64 = 0,
+        shards: [ShardStatus] = [],
+        mapError: String = "",
+        isDraining: Bool = false,
+        cluster: String = "",
+        registry: String = "",
+        problems: [String] = [],
+        connections: ConnectionUsage? = nil,
+        notices: [String] = []
+    ) {
+        self.node = node
+        self.serverVersion = serverVersion
+        self.mapEpoch = mapEpoch
+        self.shardCount = shardCount
+        self.uptimeMilliseconds = uptimeMilliseconds
+        self.memoryBytes = memoryBytes
+        self.memoryLimitBytes = memoryLimitBytes
+        self.shards = shards
+        self.mapError = mapError
+        self.isDraining = isDraining
+        self.cluster = cluster
+        self.registry = registry
+        self.problems = problems
+        self.connections = connections
+        self.notices = notices
+    }
+
+    package init(_ message: Kv__GetStatusResponse) {
+        self.node = String(cString: message.node!)
+        self.serverVersion = String(cString: message.server_version!)
+        self.mapEpoch = message.map_epoch
+        self.shardCount = Int(clamping: message.num_shards)
+        self.uptimeMilliseconds = message.uptime_ms
+        self.memoryBytes = message.memory_bytes
+        self.memoryLimitBytes = message.memory_limit_bytes
+        self.shards = UnsafeBufferPointer(start: message.shards, count: message.n_shards).map { ShardStatus($0!.pointee) }
+        self.mapError = String(cString: message.map_error!)
+        self.isDraining = message.draining != 0
+        self.cluster = String(cString: message.cluster!)
+        self.registry = String(cString: message.registry!)
+        self.problems = UnsafeBufferPointer(start: message.problems, count: message.n_problems).map { String(cString: $0!) }
+        self.connections = message.connections == nil ? nil : ConnectionUsage(message.connections!.pointee)
+        self.notices = UnsafeBufferPointer(start: message.notices, count: message.n_notices).map { String(cString: $0!) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 118
+        count += self.node.utf8.count
+        count += self.serverVersion.utf8.count
+        count += 7 * self.shards.count
+        for element in self.shards { count += element.maxEncodedBytes }
+        count += self.mapError.utf8.count
+        count += self.cluster.utf8.count
+        count += self.registry.utf8.count
+        count += 7 * self.problems.count
+        for element in self.problems { count += element.utf8.count }
+        count += self.connections?.maxEncodedBytes ?? 0
+        count += 7 * self.notices.count
+        for element in self.notices { count += element.utf8.count }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetStatusResponse {
+        var message = Kv__GetStatusResponse()
+        kv__get_status_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetStatusResponse {
+        var message = Self.blank
+        message.node = arena.text(self.node)
+        message.server_version = arena.text(self.serverVersion)
+        message.map_epoch = self.mapEpoch
+        message.num_shards = Int32(clamping: self.shardCount)
+        message.uptime_ms = self.uptimeMilliseconds
+        message.memory_bytes = self.memoryBytes
+        message.memory_limit_bytes = self.memoryLimitBytes
+        message.n_shards = self.shards.count
+        message.shards = arena.list(self.shards) { element, arena in element.stored(in: &arena) }
+        message.map_error = arena.text(self.mapError)
+        message.draining = self.isDraining ? 1 : 0
+        message.cluster = arena.text(self.cluster)
+        message.registry = arena.text(self.registry)
+        message.n_problems = self.problems.count
+        message.problems = arena.list(self.problems) { element, arena in arena.text(element) }
+        message.connections = self.connections?.stored(in: &arena)
+        message.n_notices = self.notices.count
+        message.notices = arena.list(self.notices) { element, arena in arena.text(element) }
+        return message
+    }
+}
+
+/// What clients and other nodes hold of a server.
+package struct ConnectionUsage: GeneratedMessage, Hashable {
+    package var count: Int
+    package var limit: Int
+    /// How many of `limit` are kept for other nodes and operators.
+    package var reserved: Int
+    /// Of incomplete requests and unread answers; beyond the limit the connection that holds most ends.
+    package var bytes: Int
+    package var limitBytes: Int
+    /// Since the server's start: connections that ended for the memory that they held, and clients that found no room.
+    package var endedForMemory: Int
+    package var turnedAway: Int
+
+    package init(
+        count: Int = 0,
+        limit: Int = 0,
+        reserved: Int = 0,
+        bytes: Int = 0,
+        limitBytes: Int = 0,
+        endedForMemory: Int = 0,
+        turnedAway: Int = 0
+    ) {
+        self.count = count
+        self.limit = limit
+        self.reserved = reserved
+        self.bytes = bytes
+        self.limitBytes = limitBytes
+        self.endedForMemory = endedForMemory
+        self.turnedAway = turnedAway
+    }
+
+    package init(_ message: Kv__ConnectionUsage) {
+        self.count = Int(clamping: message.count)
+        self.limit = Int(clamping: message.limit)
+        self.reserved = Int(clamping: message.reserved)
+        self.bytes = Int(clamping: message.bytes)
+        self.limitBytes = Int(clamping: message.limit_bytes)
+        self.endedForMemory = Int(clamping: message.ended_for_memory)
+        self.turnedAway = Int(clamping: message.turned_away)
+    }
+
+    package var maxEncodedBytes: Int {
+        61
+    }
+
+    @inline(__always)
+    static var blank: Kv__ConnectionUsage {
+        var message = Kv__ConnectionUsage()
+        kv__connection_usage__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ConnectionUsage {
+        var message = Self.blank
+        message.count = UInt32(clamping: self.count)
+        message.limit = UInt32(clamping: self.limit)
+        message.reserved = UInt32(clamping: self.reserved)
+        message.bytes = UInt64(clamping: self.bytes)
+        message.limit_bytes = UInt64(clamping: self.limitBytes)
+        message.ended_for_memory = UInt64(clamping: self.endedForMemory)
+        message.turned_away = UInt64(clamping: self.turnedAway)
+        return message
+    }
+}
+
+package struct ShardStatus: GeneratedMessage, Hashable {
+    package var shard: Int
+    package var state: ShardState
+    package var keys: UInt64
+    package var bytes: UInt64
+    /// Tombstones: the records of deleted and expired keys.
+    package var tombstones: UInt64
+    /// JOINING: what was copied so far, and from which node.
+    package var copiedKeys: UInt64
+    package var copiedBytes: UInt64
+    package var source: String
+    /// WAITING: the nodes that it waits for.
+    package var awaited: [String]
+    /// The number of the newest view that the node knows; 0 = none.
+    package var view: UInt64
+    /// The members, the primary first.
+    package var members: [View.Member]
+    /// How long it has been copying; 0 = it is not.
+    package var copyElapsedMilliseconds: UInt64
+    /// A hash of the keys and versions of all values.
+    package var digest: UInt64
+    package var joining: [View.Member]
+
+    package init(
+        shard: Int = 0,
+        state: ShardState = .absent,
+        keys: UInt64 = 0,
+        bytes: UInt64 = 0,
+        tombstones: UInt64 = 0,
+        copiedKeys: UInt64 = 0,
+        copiedBytes: UInt64 = 0,
+        source: String = "",
+        awaited: [String] = [],
+        view: UInt64 = 0,
+        members: [View.Member] = [],
+        copyElapsedMilliseconds: UInt64 = 0,
+        digest: UInt64 = 0,
+        joining: [View.Member] = []
+    ) {
+        self.shard = shard
+        self.state = state
+        self.keys = keys
+        self.bytes = bytes
+        self.tombstones = tombstones
+        self.copiedKeys = copiedKeys
+        self.copiedBytes = copiedBytes
+        self.source = source
+        self.awaited = awaited
+        self.view = view
+        self.members = members
+        self.copyElapsedMilliseconds = copyElapsedMilliseconds
+        self.digest = digest
+        self.joining = joining
+    }
+
+    package init(_ message: Kv__ShardStatus) {
+        self.shard = Int(clamping: message.shard)
+        self.state = ShardState(message.state)
+        self.keys = message.keys
+        self.bytes = message.bytes
+        self.tombstones = message.tombstones
+        self.copiedKeys = message.copied_keys
+        self.copiedBytes = message.copied_bytes
+        self.source = String(cString: message.source!)
+        self.awaited = UnsafeBufferPointer(start: message.awaited, count: message.n_awaited).map { String(cString: $0!) }
+        self.view = message.epoch
+        self.members = UnsafeBufferPointer(start: message.members, count: message.n_members).map { View.Member($0!.pointee) }
+        self.copyElapsedMilliseconds = message.copy_elapsed_ms
+        self.digest = message.digest
+        self.joining = UnsafeBufferPointer(start: message.joining, count: message.n_joining).map { View.Member($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 124
+        count += self.source.utf8.count
+        count += 7 * self.awaited.count
+        for element in self.awaited { count += element.utf8.count }
+        count += 7 * self.members.count
+        for element in self.members { count += element.maxEncodedBytes }
+        count += 7 * self.joining.count
+        for element in self.joining { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__ShardStatus {
+        var message = Kv__ShardStatus()
+        kv__shard_status__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ShardStatus {
+        var message = Self.blank
+        message.shard = Int32(clamping: self.shard)
+        message.state = Kv__ShardState(UInt32(self.state.rawValue))
+        message.keys = self.keys
+        message.bytes = self.bytes
+        message.tombstones = self.tombstones
+        message.copied_keys = self.copiedKeys
+        message.copied_bytes = self.copiedBytes
+        message.source = arena.text(self.source)
+        message.n_awaited = self.awaited.count
+        message.awaited = arena.list(self.awaited) { element, arena in arena.text(element) }
+        message.epoch = self.view
+        message.n_members = self.members.count
+        message.members = arena.list(self.members) { element, arena in element.stored(in: &arena) }
+        message.copy_elapsed_ms = self.copyElapsedMilliseconds
+        message.digest = self.digest
+        message.n_joining = self.joining.count
+        message.joining = arena.list(self.joining) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+/// The first frame of a server.
+package struct Hello: GeneratedMessage, Hashable {
+    package var serverTimeMilliseconds: UInt64
+    package var protocolVersion: UInt32
+    package var maxKeyBytes: Int
+    package var maxValueBytes: Int
+    package var maxPayloadBytes: Int
+    package var node: String
+    package var serverVersion: String
+    package var mapEpoch: UInt64
+    /// The cluster's identifier. A client that expects another one has the address of a stranger.
+    package var cluster: String
+    /// Tells the processes apart that the node has had.
+    package var process: UInt64
+    /// What another server proves its membership by; see Introduce.
+    package var challenge: [UInt8]
+    /// For servers that start (R12): a hash of the registry's location, and the greatest revision seen there.
+    package var registry: UInt64
+    package var registryRevision: UInt64
+
+    package init(
+        serverTimeMilliseconds: UInt64 = 0,
+        protocolVersion: UInt32 = 0,
+        maxKeyBytes: Int = 0,
+        maxValueBytes: Int = 0,
+        maxPayloadBytes: Int = 0,
+        node: String = "",
+        serverVersion: String = "",
+        mapEpoch: UInt64 = 0,
+        cluster: String = "",
+        process: UInt64 = 0,
+        challenge: [UInt8] = [],
+        registry: UInt64 = 0,
+        registryRevision: UInt64 = 0
+    ) {
+        self.serverTimeMilliseconds = serverTimeMilliseconds
+        self.protocolVersion = protocolVersion
+        self.maxKeyBytes = maxKeyBytes
+        self.maxValueBytes = maxValueBytes
+        self.maxPayloadBytes = maxPayloadBytes
+        self.node = node
+        self.serverVersion = serverVersion
+        self.mapEpoch = mapEpoch
+        self.cluster = cluster
+        self.process = process
+        self.challenge = challenge
+        self.registry = registry
+        self.registryRevision = registryRevision
+    }
+
+    package init(_ message: Kv__Hello) {
+        self.serverTimeMilliseconds = message.server_time_ms
+        self.protocolVersion = message.protocol_version
+        self.maxKeyBytes = Int(clamping: message.max_key_bytes)
+        self.maxValueBytes = Int(clamping: message.max_value_bytes)
+        self.maxPayloadBytes = Int(clamping: message.max_payload_bytes)
+        self.node = String(cString: message.node!)
+        self.serverVersion = String(cString: message.server_version!)
+        self.mapEpoch = message.map_epoch
+        self.cluster = String(cString: message.cluster!)
+        self.process = message.process
+        self.challenge = [UInt8](message.challenge.view)
+        self.registry = message.registry
+        self.registryRevision = message.registry_revision
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 106
+        count += self.node.utf8.count
+        count += self.serverVersion.utf8.count
+        count += self.cluster.utf8.count
+        count += self.challenge.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__Hello {
+        var message = Kv__Hello()
+        kv__hello__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__Hello {
+        var message = Self.blank
+        message.server_time_ms = self.serverTimeMilliseconds
+        message.protocol_version = self.protocolVersion
+        message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
+        message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
+        message.max_payload_bytes = UInt32(clamping: self.maxPayloadBytes)
+        message.node = arena.text(self.node)
+        message.server_version = arena.text(self.serverVersion)
+        message.map_epoch = self.mapEpoch
+        message.cluster = arena.text(self.cluster)
+        message.process = self.process
+        message.challenge = self.challenge.viewed
+        message.registry = self.registry
+        message.registry_revision = self.registryRevision
+        return message
+    }
+}
+
+/// The payload of a RESPONSE whose status is not OK, and of GOAWAY.
+package struct ErrorDetails: GeneratedMessage, Hashable {
+    package var message: String
+    package var serverTimeMilliseconds: UInt64
+    /// Where to go instead: the shard's newest view, as this server knows it.
+    package var view: View?
+    /// With the reason tooOld: the shard takes only calls that began after this time, in milliseconds since 1970.
+    package var callFloorMilliseconds: UInt64
+
+    package init(
+        message: String = "",
+        serverTimeMilliseconds: UInt64 = 0,
+        view: View? = nil,
+        callFloorMilliseconds: UInt64 = 0
+    ) {
+        self.message = message
+        self.serverTimeMilliseconds = serverTimeMilliseconds
+        self.view = view
+        self.callFloorMilliseconds = callFloorMilliseconds
+    }
+
+    package init(_ message: Kv__Error) {
+        self.message = String(cString: message.message!)
+        self.serverTimeMilliseconds = message.server_time_ms
+        self.view = message.view == nil ? nil : View(message.view!.pointee)
+        self.callFloorMilliseconds = message.call_floor_ms
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 34
+        count += self.message.utf8.count
+        count += self.view?.maxEncodedBytes ?? 0
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__Error {
+        var message = Kv__Error()
+        kv__error__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__Error {
+        var message = Self.blank
+        message.message = arena.text(self.message)
+        message.server_time_ms = self.serverTimeMilliseconds
+        message.view = self.view?.stored(in: &arena)
+        message.call_floor_ms = self.callFloorMilliseconds
+        return message
+    }
+}
+
+package struct GetShardMapRequest: GeneratedMessage, Hashable {
+
+    package init(
+    ) {
+    }
+
+    package init(_ message: Kv__GetShardMapRequest) {
+    }
+
+    package var maxEncodedBytes: Int {
+        1
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetShardMapRequest {
+        var message = Kv__GetShardMapRequest()
+        kv__get_shard_map_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetShardMapRequest {
+        Self.blank
+    }
+}
+
+package struct GetShardMapResponse: GeneratedMessage, Hashable {
+    /// The map in force at the server, as a shard map's file has it.
+    package var json: [UInt8]
+    /// Its number, which the JSON need not name.
+    package var epoch: UInt64
+    /// The views that the server knows.
+    package var views: [View]
+
+    package init(
+        json: [UInt8] = [],
+        epoch: UInt64 = 0,
+        views: [View] = []
+    ) {
+        self.json = json
+        self.epoch = epoch
+        self.views = views
+    }
+
+    package init(_ message: Kv__GetShardMapResponse) {
+        self.json = [UInt8](message.json.view)
+        self.epoch = message.epoch
+        self.views = UnsafeBufferPointer(start: message.views, count: message.n_views).map { View($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 24
+        count += self.json.count
+        count += 7 * self.views.count
+        for element in self.views { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetShardMapResponse {
+        var message = Kv__GetShardMapResponse()
+        kv__get_shard_map_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetShardMapResponse {
+        var message = Self.blank
+        message.json = self.json.viewed
+        message.epoch = self.epoch
+        message.n_views = self.views.count
+        message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+package struct GetViewRequest: GeneratedMessage, Hashable {
+    package var shard: Int
+
+    package init(
+        shard: Int = 0
+    ) {
+        self.shard = shard
+    }
+
+    package init(_ message: Kv__GetViewRequest) {
+        self.shard = Int(clamping: message.shard)
+    }
+
+    package var maxEncodedBytes: Int {
+        12
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetViewRequest {
+        var message = Kv__GetViewRequest()
+        kv__get_view_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetViewRequest {
+        var message = Self.blank
+        message.shard = Int32(clamping: self.shard)
+        return message
+    }
+}
+
+/// An operator's word that a node will not come back with what it had of a shard.
+package struct RecoverRequest: GeneratedMessage, Hashable {
+    package var shard: Int
+    package var node: String
+    /// False = only tell what would happen.
+    package var isConfirmed: Bool
+
+    package init(
+        shard: Int = 0,
+        without node: String = "",
+        isConfirmed: Bool = false
+    ) {
+        self.shard = shard
+        self.node = node
+        self.isConfirmed = isConfirmed
+    }
+
+    package init(_ message: Kv__RecoverRequest) {
+        self.shard = Int(clamping: message.shard)
+        self.node = String(cString: message.without!)
+        self.isConfirmed = message.confirmed != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 22
+        count += self.node.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__RecoverRequest {
+        var message = Kv__RecoverRequest()
+        kv__recover_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__RecoverRequest {
+        var message = Self.blank
+        message.shard = Int32(clamping: self.shard)
+        message.without = arena.text(self.node)
+        message.confirmed = self.isConfirmed ? 1 : 0
+        return message
+    }
+}
+
+package struct RecoverResponse: GeneratedMessage, Hashable {
+    /// What happens, or would, in words.
+    package var text: String
+    /// It changes something.
+    package var applies: Bool
+
+    package init(
+        text: String = "",
+        applies: Bool = false
+    ) {
+        self.text = text
+        self.applies = applies
+    }
+
+    package init(_ message: Kv__RecoverResponse) {
+        self.text = String(cString: message.message!)
+        self.applies = message.applies != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 10
+        count += self.text.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__RecoverResponse {
+        var message = Kv__RecoverResponse()
+        kv__recover_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__RecoverResponse {
+        var message = Self.blank
+        message.message = arena.text(self.text)
+        message.applies = self.applies ? 1 : 0
+        return message
+    }
+}
+
+/// The first request on a connection, of a client that has a token.
+package struct AuthenticateRequest: GeneratedMessage, Hashable {
+    /// As `shardkv token` printed it.
+    package var token: String
+
+    package init(
+        token: String = ""
+    ) {
+        self.token = token
+    }
+
+    package init(_ message: Kv__AuthenticateRequest) {
+        self.token = String(cString: message.token!)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 7
+        count += self.token.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__AuthenticateRequest {
+        var message = Kv__AuthenticateRequest()
+        kv__authenticate_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__AuthenticateRequest {
+        var message = Self.blank
+        message.token = arena.text(self.token)
+        return message
+    }
+}
+
+/// The server knows the token.
+package struct AuthenticateResponse: GeneratedMessage, Hashable {
+
+    package init(
+    ) {
+    }
+
+    package init(_ message: Kv__AuthenticateResponse) {
+    }
+
+    package var maxEncodedBytes: Int {
+        1
+    }
+
+    @inline(__always)
+    static var blank: Kv__AuthenticateResponse {
+        var message = Kv__AuthenticateResponse()
+        kv__authenticate_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__AuthenticateResponse {
+        Self.blank
+    }
+}
+
+/// Who holds a shard. The view with the greater number is right.
+package struct View: GeneratedMessage, Hashable {
+    package var shard: Int
+    /// 0 = the server knows no view, only what the map wants.
+    package var number: UInt64
+    /// Written and read. The first one is the primary, to which writes go.
+    package var members: [View.Member]
+    /// Written, not read yet.
+    package var joining: [View.Member]
+
+    package init(
+        shard: Int = 0,
+        number: UInt64 = 0,
+        members: [View.Member] = [],
+        joining: [View.Member] = []
+    ) {
+        self.shard = shard
+        self.number = number
+        self.members = members
+        self.joining = joining
+    }
+
+    package init(_ message: Kv__View) {
+        self.shard = Int(clamping: message.shard)
+        self.number = message.epoch
+        self.members = UnsafeBufferPointer(start: message.members, count: message.n_members).map { View.Member($0!.pointee) }
+        self.joining = UnsafeBufferPointer(start: message.joining, count: message.n_joining).map { View.Member($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 36
+        count += 7 * self.members.count
+        for element in self.members { count += element.maxEncodedBytes }
+        count += 7 * self.joining.count
+        for element in self.joining { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__View {
+        var message = Kv__View()
+        kv__view__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__View {
+        var message = Self.blank
+        message.shard = Int32(clamping: self.shard)
+        message.epoch = self.number
+        message.n_members = self.members.count
+        message.members = arena.list(self.members) { element, arena in element.stored(in: &arena) }
+        message.n_joining = self.joining.count
+        message.joining = arena.list(self.joining) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+extension View {
+    package struct Member: GeneratedMessage, Hashable {
+        package var node: String
+        package var address: String
+        package var port: UInt16
+        package var incarnation: UInt64
+
+        package init(
+            node: String = "",
+            address: String = "",
+            port: UInt16 = 0,
+            incarnation: UInt64 = 0
+        ) {
+            self.node = node
+            self.address = address
+            self.port = port
+            self.incarnation = incarnation
+        }
+
+        package init(_ message: Kv__Member) {
+            self.node = String(cString: message.node!)
+            self.address = String(cString: message.address!)
+            self.port = UInt16(clamping: message.port)
+            self.incarnation = message.incarnation
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 31
+            count += self.node.utf8.count
+            count += self.address.utf8.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__Member {
+            var message = Kv__Member()
+            kv__member__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__Member {
+            var message = Self.blank
+            message.node = arena.text(self.node)
+            message.address = arena.text(self.address)
+            message.port = UInt32(clamping: self.port)
+            message.incarnation = self.incarnation
+            return message
+        }
+    }
+}
+
+/// The proofs are HMAC-SHA-256 with the cluster's secret, over the words "client" or "server", both challenges, the
+/// cluster, the node and the process of the caller.
+package struct IntroduceRequest: GeneratedMessage, Hashable {
+    package var cluster: String
+    package var node: String
+    package var process: UInt64
+    package var challenge: [UInt8]
+    package var proof: [UInt8]
+
+    package init(
+        cluster: String = "",
+        node: String = "",
+        process: UInt64 = 0,
+        challenge: [UInt8] = [],
+        proof: [UInt8] = []
+    ) {
+        self.cluster = cluster
+        self.node = node
+        self.process = process
+        self.challenge = challenge
+        self.proof = proof
+    }
+
+    package init(_ message: Kv__IntroduceRequest) {
+        self.cluster = String(cString: message.cluster!)
+        self.node = String(cString: message.node!)
+        self.process = message.process
+        self.challenge = [UInt8](message.challenge.view)
+        self.proof = [UInt8](message.proof.view)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 38
+        count += self.cluster.utf8.count
+        count += self.node.utf8.count
+        count += self.challenge.count
+        count += self.proof.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__IntroduceRequest {
+        var message = Kv__IntroduceRequest()
+        kv__introduce_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__IntroduceRequest {
+        var message = Self.blank
+        message.cluster = arena.text(self.cluster)
+        message.node = arena.text(self.node)
+        message.process = self.process
+        message.challenge = self.challenge.viewed
+        message.proof = self.proof.viewed
+        return message
+    }
+}
+
+package struct IntroduceResponse: GeneratedMessage, Hashable {
+    package var proof: [UInt8]
+
+    package init(
+        proof: [UInt8] = []
+    ) {
+        self.proof = proof
+    }
+
+    package init(_ message: Kv__IntroduceResponse) {
+        self.proof = [UInt8](message.proof.view)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 7
+        count += self.proof.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__IntroduceResponse {
+        var message = Kv__IntroduceResponse()
+        kv__introduce_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__IntroduceResponse {
+        var message = Self.blank
+        message.proof = self.proof.viewed
+        return message
+    }
+}
+
+extension HeartbeatResponse {
+    /// An entry of the registry, as a node knows it.
+    package struct ViewEntry: GeneratedMessage, Hashable {
+        package var key: String
+        package var value: [UInt8]
+        package var revision: UInt64
+
+        package init(
+            key: String = "",
+            value: [UInt8] = [],
+            revision: UInt64 = 0
+        ) {
+            self.key = key
+            self.value = value
+            self.revision = revision
+        }
+
+        package init(_ message: Kv__RegistryEntry) {
+            self.key = String(cString: message.key!)
+            self.value = [UInt8](message.value.view)
+            self.revision = message.revision
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 24
+            count += self.key.utf8.count
+            count += self.value.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__RegistryEntry {
+            var message = Kv__RegistryEntry()
+            kv__registry_entry__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__RegistryEntry {
+            var message = Self.blank
+            message.key = arena.text(self.key)
+            message.value = self.value.viewed
+            message.revision = self.revision
+            return message
+        }
+    }
+}
+
+/// Asks for a grant: leave to answer reads for the time of a lease, counted from when this was sent.
+package struct HeartbeatRequest: GeneratedMessage, Hashable {
+    package var node: String
+    package var process: UInt64
+    package var incarnation: UInt64
+    /// The recipient's process and the last of its changes that the sender has taken in.
+    package var knownProcess: UInt64
+    package var knownChange: UInt64
+    /// The sender's wall clock.
+    package var wallMilliseconds: UInt64
+
+    package init(
+        node: String = "",
+        process: UInt64 = 0,
+        incarnation: UInt64 = 0,
+        knownProcess: UInt64 = 0,
+        knownChange: UInt64 = 0,
+        wallMilliseconds: UInt64 = 0
+    ) {
+        self.node = node
+        self.process = process
+        self.incarnation = incarnation
+        self.knownProcess = knownProcess
+        self.knownChange = knownChange
+        self.wallMilliseconds = wallMilliseconds
+    }
+
+    package init(_ message: Kv__HeartbeatRequest) {
+        self.node = String(cString: message.node!)
+        self.process = message.process
+        self.incarnation = message.incarnation
+        self.knownProcess = message.known_process
+        self.knownChange = message.known_change
+        self.wallMilliseconds = message.wall_ms
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 57
+        count += self.node.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__HeartbeatRequest {
+        var message = Kv__HeartbeatRequest()
+        kv__heartbeat_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__HeartbeatRequest {
+        var message = Self.blank
+        message.node = arena.text(self.node)
+        message.process = self.process
+        message.incarnation = self.incarnation
+        message.known_process = self.knownProcess
+        message.known_change = self.knownChange
+        message.wall_ms = self.wallMilliseconds
+        return message
+    }
+}
+
+package struct HeartbeatResponse: GeneratedMessage, Hashable {
+    package var process: UInt64
+    package var incarnation: UInt64
+    package var isGranted: Bool
+    /// The views that the sender of the request may lack, and the number of the last change among them.
+    package var views: [HeartbeatResponse.ViewEntry]
+    package var change: UInt64
+    package var wallMilliseconds: UInt64
+    /// The node has memory for more.
+    package var hasRoom: Bool
+    /// For how long its disk has not had all that its memory has.
+    package var unflushedMilliseconds: UInt64
+    /// The process is about to end, and takes no shards over.
+    package var isLeaving: Bool
+
+    package init(
+        process: UInt64 = 0,
+        incarnation: UInt64 = 0,
+        isGranted: Bool = false,
+        views: [HeartbeatResponse.ViewEntry] = [],
+        change: UInt64 = 0,
+        wallMilliseconds: UInt64 = 0,
+        hasRoom: Bool = false,
+        unflushedMilliseconds: UInt64 = 0,
+        isLeaving: Bool = false
+    ) {
+        self.process = process
+        self.incarnation = incarnation
+        self.isGranted = isGranted
+        self.views = views
+        self.change = change
+        self.wallMilliseconds = wallMilliseconds
+        self.hasRoom = hasRoom
+        self.unflushedMilliseconds = unflushedMilliseconds
+        self.isLeaving = isLeaving
+    }
+
+    package init(_ message: Kv__HeartbeatResponse) {
+        self.process = message.process
+        self.incarnation = message.incarnation
+        self.isGranted = message.granted != 0
+        self.views = UnsafeBufferPointer(start: message.views, count: message.n_views).map { HeartbeatResponse.ViewEntry($0!.pointee) }
+        self.change = message.change
+        self.wallMilliseconds = message.wall_ms
+        self.hasRoom = message.has_room != 0
+        self.unflushedMilliseconds = message.unflushed_ms
+        self.isLeaving = message.leaving != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 66
+        count += 7 * self.views.count
+        for element in self.views { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__HeartbeatResponse {
+        var message = Kv__HeartbeatResponse()
+        kv__heartbeat_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__HeartbeatResponse {
+        var message = Self.blank
+        message.process = self.process
+        message.incarnation = self.incarnation
+        message.granted = self.isGranted ? 1 : 0
+        message.n_views = self.views.count
+        message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
+        message.change = self.change
+        message.wall_ms = self.wallMilliseconds
+        message.has_room = self.hasRoom ? 1 : 0
+        message.unflushed_ms = self.unflushedMilliseconds
+        message.leaving = self.isLeaving ? 1 : 0
+        return message
+    }
+}
+
+/// A primary sends the streams of its shards to another replica. docs/replication.md has the format of the bytes.
+package struct StoreRequest: GeneratedMessage, Hashable {
+    /// For each shard: its view, its commit, and its next entries.
+    package var runs: [UInt8]
+    /// The sender's monotonic clock, which the entries' deadlines refer to.
+    package var now: UInt64
+    /// Answer only when all entries of these shards are on the disk.
+    package var flushes: Bool
+    /// The views that the recipient may not know yet.
+    package var views: [HeartbeatResponse.ViewEntry]
+
+    package init(
+        runs: [UInt8] = [],
+        now: UInt64 = 0,
+        flushes: Bool = false,
+        views: [HeartbeatResponse.ViewEntry] = []
+    ) {
+        self.runs = runs
+        self.now = now
+        self.flushes = flushes
+        self.views = views
+    }
+
+    package init(_ message: Kv__StoreRequest) {
+        self.runs = [UInt8](message.runs.view)
+        self.now = message.now_ms
+        self.flushes = message.flush != 0
+        self.views = UnsafeBufferPointer(start: message.views, count: message.n_views).map { HeartbeatResponse.ViewEntry($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 27
+        count += self.runs.count
+        count += 7 * self.views.count
+        for element in self.views { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__StoreRequest {
+        var message = Kv__StoreRequest()
+        kv__store_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__StoreRequest {
+        var message = Self.blank
+        message.runs = self.runs.viewed
+        message.now_ms = self.now
+        message.flush = self.flushes ? 1 : 0
+        message.n_views = self.views.count
+        message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+package struct StoreResponse: GeneratedMessage, Hashable {
+    /// For each run: the recipient's view, and how far it has applied and flushed the stream.
+    package var positions: [UInt8]
+
+    package init(
+        positions: [UInt8] = []
+    ) {
+        self.positions = positions
+    }
+
+    package init(_ message: Kv__StoreResponse) {
+        self.positions = [UInt8](message.positions.view)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 7
+        count += self.positions.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__StoreResponse {
+        var message = Kv__StoreResponse()
+        kv__store_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__StoreResponse {
+        var message = Self.blank
+        message.positions = self.positions.viewed
+        return message
+    }
+}
+
+/// A new primary asks another replica for the entries that it lacks.
+package struct GatherRequest: GeneratedMessage, Hashable {
+    package var shard: Int
+    /// The recipient must have exactly this view.
+    package var view: UInt64
+    /// The newest version that the sender has.
+    package var after: Version
+    /// The view, which the recipient may not know yet.
+    package var views: [HeartbeatResponse.ViewEntry]
+
+    package init(
+        shard: Int = 0,
+        view: UInt64 = 0,
+        after: Version = .none,
+        views: [HeartbeatResponse.ViewEntry] = []
+    ) {
+        self.shard = shard
+        self.view = view
+        self.after = after
+        self.views = views
+    }
+
+    package init(_ message: Kv__GatherRequest) {
+        self.shard = Int(clamping: message.shard)
+        self.view = message.view
+        self.after = Version(rawValue: message.after)
+        self.views = UnsafeBufferPointer(start: message.views, count: message.n_views).map { HeartbeatResponse.ViewEntry($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 39
+        count += 7 * self.views.count
+        for element in self.views { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GatherRequest {
+        var message = Kv__GatherRequest()
+        kv__gather_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GatherRequest {
+        var message = Self.blank
+        message.shard = Int32(clamping: self.shard)
+        message.view = self.view
+        message.after = self.after.rawValue
+        message.n_views = self.views.count
+        message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+package struct GatherResponse: GeneratedMessage, Hashable {
+    /// Empty = the recipient has no newer entry.
+    package var entries: [UInt8]
+    /// As in StoreRequest.
+    package var now: UInt64
+
+    package init(
+        entries: [UInt8] = [],
+        now: UInt64 = 0
+    ) {
+        self.entries = entries
+        self.now = now
+    }
+
+    package init(_ message: Kv__GatherResponse) {
+        self.entries = [UInt8](message.entries.view)
+        self.now = message.now_ms
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 17
+        count += self.entries.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GatherResponse {
+        var message = Kv__GatherResponse()
+        kv__gather_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GatherResponse {
+        var message = Self.blank
+        message.entries = self.entries.viewed
+        message.now_ms = self.now
+        return message
+    }
+}

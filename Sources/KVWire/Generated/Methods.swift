@@ -1,0 +1,149 @@
+// Generated from proto/kv.proto by scripts/generate-proto.sh. Do not edit.
+// swift-format-ignore-file
+
+extension Method {
+    /// `kv.Kv.Get`.
+    @inlinable public static var get: Method { Method(rawValue: 0x0000) }
+    /// `kv.Kv.Set`.
+    @inlinable public static var set: Method { Method(rawValue: 0x0001) }
+    /// `kv.Kv.Delete`.
+    @inlinable public static var delete: Method { Method(rawValue: 0x0002) }
+    /// `kv.Kv.GetShardContents`.
+    @inlinable public static var getShardContents: Method { Method(rawValue: 0x0003) }
+    /// `kv.Kv.GetStatus`.
+    @inlinable public static var getStatus: Method { Method(rawValue: 0x0004) }
+    /// `kv.Kv.GetShardMap`.
+    @inlinable public static var getShardMap: Method { Method(rawValue: 0x0005) }
+    /// `kv.Kv.GetView`.
+    @inlinable public static var getView: Method { Method(rawValue: 0x0006) }
+    /// `kv.Kv.Recover`.
+    @inlinable public static var recover: Method { Method(rawValue: 0x0007) }
+    /// `kv.Kv.Authenticate`.
+    @inlinable public static var authenticate: Method { Method(rawValue: 0x0008) }
+    /// `kv.Kv.ReplicateSet`.
+    @inlinable public static var replicateSet: Method { Method(rawValue: 0x0009) }
+    /// `kv.Kv.RaiseVersions`.
+    @inlinable public static var raiseVersions: Method { Method(rawValue: 0x000A) }
+    /// `kv.Kv.Increment`.
+    @inlinable public static var increment: Method { Method(rawValue: 0x000B) }
+    /// `kv.Kv.Touch`.
+    @inlinable public static var touch: Method { Method(rawValue: 0x000C) }
+    /// `kv.Kv.Transact`.
+    @inlinable public static var transact: Method { Method(rawValue: 0x000D) }
+    /// `kv.Kv.Lock`.
+    @inlinable public static var lock: Method { Method(rawValue: 0x000E) }
+    /// `kv.Kv.Scan`.
+    @inlinable public static var scan: Method { Method(rawValue: 0x000F) }
+    /// `kv.Kv.Watch`.
+    @inlinable public static var watch: Method { Method(rawValue: 0x0010) }
+    /// `kv.Peer.Introduce`.
+    @inlinable public static var introduce: Method { Method(rawValue: 0x0100) }
+    /// `kv.Peer.Heartbeat`.
+    @inlinable public static var heartbeat: Method { Method(rawValue: 0x0101) }
+    /// `kv.Peer.Store`.
+    @inlinable public static var store: Method { Method(rawValue: 0x0102) }
+    /// `kv.Peer.Gather`.
+    @inlinable public static var gather: Method { Method(rawValue: 0x0103) }
+    /// `kv.Peer.PassOn`.
+    @inlinable public static var passOn: Method { Method(rawValue: 0x0104) }
+}
+
+extension GetRequest: RequestMessage {
+    package typealias Response = GetResponse
+    package static var method: Method { .get }
+}
+
+extension SetRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .set }
+}
+
+extension DeleteRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .delete }
+}
+
+extension GetShardContentsRequest: RequestMessage {
+    package typealias Response = GetShardContentsResponse
+    package static var method: Method { .getShardContents }
+}
+
+extension GetStatusRequest: RequestMessage {
+    package typealias Response = GetStatusResponse
+    package static var method: Method { .getStatus }
+}
+
+extension GetShardMapRequest: RequestMessage {
+    package typealias Response = GetShardMapResponse
+    package static var method: Method { .getShardMap }
+}
+
+extension GetViewRequest: RequestMessage {
+    package typealias Response = View
+    package static var method: Method { .getView }
+}
+
+extension RecoverRequest: RequestMessage {
+    package typealias Response = RecoverResponse
+    package static var method: Method { .recover }
+}
+
+extension AuthenticateRequest: RequestMessage {
+    package typealias Response = AuthenticateResponse
+    package static var method: Method { .authenticate }
+}
+
+extension RaiseVersionsRequest: RequestMessage {
+    package typealias Response = RaiseVersionsResponse
+    package static var method: Method { .raiseVersions }
+}
+
+extension IncrementRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .increment }
+}
+
+extension TouchRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .touch }
+}
+
+extension TransactRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .transact }
+}
+
+extension LockRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .lock }
+}
+
+extension ScanRequest: RequestMessage {
+    package typealias Response = ScanResponse
+    package static var method: Method { .scan }
+}
+
+extension WatchRequest: RequestMessage {
+    package typealias Response = WatchResponse
+    package static var method: Method { .watch }
+}
+
+extension IntroduceRequest: RequestMessage {
+    package typealias Response = IntroduceResponse
+    package static var method: Method { .introduce }
+}
+
+extension HeartbeatRequest: RequestMessage {
+    package typealias Response = HeartbeatResponse
+    package static var method: Method { .heartbeat }
+}
+
+extension StoreRequest: RequestMessage {
+    package typealias Response = StoreResponse
+    package static var method: Method { .store }
+}
+
+extension GatherRequest: RequestMessage {
+    package typealias Response = GatherResponse
+    package static var method: Method { .gather }
+}
