@@ -73,7 +73,7 @@ class StoreTests(ClusterTest):
 
     def test_conditions_and_versions(self) -> None:
         store = self.stores["n2"]
-        request = kv.SetRequest(key=b"lock", value=b"mine", if_absent=True, with_version=True)
+        request = kv.SetRequest(key=b"lock", value=b"mine", condition={"absent": True}, with_version=True)
         first = store.Set(request, timeout=10)
         self.assertFalse(first.condition_failed)
         second = store.Set(request, timeout=10)
@@ -81,12 +81,12 @@ class StoreTests(ClusterTest):
         self.assertEqual(second.version, first.version)
         held = store.Get(kv.GetRequest(key=b"lock", with_metadata=True), timeout=10)
         self.assertEqual(held.version, first.version)
-        deleted = store.Delete(kv.DeleteRequest(key=b"lock", if_version=held.version), timeout=10)
+        deleted = store.Delete(kv.DeleteRequest(key=b"lock", condition={"version": held.version}), timeout=10)
         self.assertFalse(deleted.condition_failed)
 
     def test_a_call_with_an_id_takes_effect_once(self) -> None:
         call = kv.CallId(client=secrets.randbits(64), began_ms=int(time.time() * 1000))
-        request = kv.SetRequest(key=b"once", value=b"mine", if_absent=True, with_version=True, call=call)
+        request = kv.SetRequest(key=b"once", value=b"mine", condition={"absent": True}, with_version=True, call=call)
         answers = [store.Set(request, timeout=10) for store in self.stores.values()]
         self.assertFalse(answers[0].condition_failed)
         self.assertEqual(answers, [answers[0]] * 3)

@@ -59,7 +59,7 @@ struct ConformanceTests {
         let fields = try #require(vector.fields, comment)
         if name == "Error" { return try checkError(vector, frame, fields, comment) }
         let type: any Message.Type
-        if let peerType = VectorMessages.peerTypes[name] {
+        if let peerType = VectorMessages.peerTypes[name] ?? VectorMessages.callTypes[name] {
             type = peerType
         } else {
             let message = try #require(VectorMessages.make(name, fields), comment)

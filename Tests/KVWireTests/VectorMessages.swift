@@ -27,7 +27,9 @@ enum VectorMessages {
         case "SetResponse", "DeleteResponse":
             MutationResponse(
                 isConditionFailed: fields.flag("condition_failed"),
-                version: fields.version
+                version: fields.version,
+                wasFound: fields.flag("was_found"),
+                value: fields.bytes("value")
             )
         case "GetShardContentsRequest":
             GetShardContentsRequest(
@@ -89,7 +91,9 @@ enum VectorMessages {
             call: fields.call,
             durability: fields.durability,
             condition: fields.condition,
-            withVersion: fields.flag("with_version")
+            withVersion: fields.flag("with_version"),
+            withOldValue: fields.flag("with_old_value"),
+            keepTTL: fields.flag("keep_ttl")
         )
     }
 
@@ -99,7 +103,8 @@ enum VectorMessages {
             view: fields.number("view"),
             call: fields.call,
             durability: fields.durability,
-            condition: fields.condition
+            condition: fields.condition,
+            withOldValue: fields.flag("with_old_value")
         )
     }
 
@@ -139,6 +144,15 @@ enum VectorMessages {
         "HeartbeatRequest": HeartbeatRequest.self, "HeartbeatResponse": HeartbeatResponse.self,
         "StoreRequest": StoreRequest.self, "StoreResponse": StoreResponse.self,
         "GatherRequest": GatherRequest.self, "GatherResponse": GatherResponse.self,
+    ]
+
+    /// Further messages of which the vectors set all fields.
+    static let callTypes: [String: any Message.Type] = [
+        "IncrementRequest": IncrementRequest.self, "TouchRequest": TouchRequest.self,
+        "TransactRequest": TransactRequest.self, "LockRequest": LockRequest.self,
+        "WriteResponse": MutationResponse.self,
+        "ScanRequest": ScanRequest.self, "ScanResponse": ScanResponse.self,
+        "WatchRequest": WatchRequest.self, "WatchResponse": WatchResponse.self,
     ]
 
     private static func hello(_ fields: MessageFields) -> Hello {

@@ -70,12 +70,13 @@ struct FakeStore {
 
     private mutating func execute(_ request: AskedRequest, clock: UInt64) -> MutationResponse {
         let present = record(of: request.key, clock: clock)?.version ?? .none
+        let wasFound = request.event == .delete && !present.isNone
         if request.condition?.holds(value: record(of: request.key, clock: clock)?.value, version: present) == false {
-            return MutationResponse(isConditionFailed: true, version: present)
+            return MutationResponse(isConditionFailed: true, version: present, wasFound: wasFound)
         }
         let expiresAt = TimeToLive.deadline(ttlMilliseconds: request.ttlMilliseconds, now: clock)
         put(request.key, request.value, expiresAt: expiresAt)
-        return MutationResponse(version: request.withVersion ? last : .none)
+        return MutationResponse(version: request.withVersion ? last : .none, wasFound: wasFound)
     }
 
     private func record(of key: [UInt8], clock: UInt64) -> Record? {

@@ -24,11 +24,13 @@ static void replace_unknown_enums(ProtobufCMessage *message) {
     for (unsigned index = 0; index < message->descriptor->n_fields; index++) {
         const ProtobufCFieldDescriptor *field = &message->descriptor->fields[index];
         void *value = (uint8_t *)message + field->offset;
+        const void *quantifier = (uint8_t *)message + field->quantifier_offset;
+        if (field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF && *(const uint32_t *)quantifier != field->id) continue;
         if (field->type == PROTOBUF_C_TYPE_ENUM) {
             int *chosen = value;
             if (protobuf_c_enum_descriptor_get_value(field->descriptor, *chosen) == NULL) *chosen = 0;
         } else if (field->type == PROTOBUF_C_TYPE_MESSAGE && field->label == PROTOBUF_C_LABEL_REPEATED) {
-            size_t count = *(size_t *)(void *)((uint8_t *)message + field->quantifier_offset);
+            size_t count = *(const size_t *)quantifier;
             for (size_t each = 0; each < count; each++) replace_unknown_enums((*(ProtobufCMessage ***)value)[each]);
         } else if (field->type == PROTOBUF_C_TYPE_MESSAGE && *(ProtobufCMessage **)value != NULL) {
             replace_unknown_enums(*(ProtobufCMessage **)value);

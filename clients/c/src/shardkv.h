@@ -151,9 +151,10 @@ void shardkv_on_readable(shardkv_connection *connection);
 void shardkv_on_writable(shardkv_connection *connection);
 void shardkv_on_timeout(shardkv_connection *connection);
 
-/* The 32-bit FNV-1 hash of a key, and the shard (1…shard_count) that it belongs to; shard_count must not be 0. */
+/* The 32-bit FNV-1 hash of a key, and the shard (1…shard_count) that it belongs to; shard_count must not be 0.
+ * hash_tags is the map's hashTags: with it, a key that has a {tag} belongs to the shard of that tag. */
 uint32_t shardkv_hash(const void *key, size_t length);
-uint32_t shardkv_shard(const void *key, size_t length, uint32_t shard_count);
+uint32_t shardkv_shard(const void *key, size_t length, uint32_t shard_count, bool hash_tags);
 
 #pragma GCC visibility pop
 #ifdef __cplusplus

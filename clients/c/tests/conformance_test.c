@@ -78,6 +78,7 @@ static bool describe_value(buffer *out, const ProtobufCFieldDescriptor *field, c
         if (chosen != 0) append_text(out, found->name);
         return chosen != 0;
     }
+    case PROTOBUF_C_TYPE_SINT64:
     case PROTOBUF_C_TYPE_INT64: snprintf(number, sizeof(number), "%lld", (long long)*(const int64_t *)value); break;
     case PROTOBUF_C_TYPE_UINT64:
     case PROTOBUF_C_TYPE_FIXED64:
@@ -108,6 +109,11 @@ static size_t size_of(const ProtobufCFieldDescriptor *field) {
 }
 
 static bool describe_field(buffer *out, const ProtobufCFieldDescriptor *field, const uint8_t *message) {
+    if (field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) {
+        if (*(const uint32_t *)(const void *)(message + field->quantifier_offset) != field->id) return false;
+        describe_value(out, field, message + field->offset);
+        return true;
+    }
     if (field->label != PROTOBUF_C_LABEL_REPEATED) return describe_value(out, field, message + field->offset);
     size_t count = *(const size_t *)(const void *)(message + field->quantifier_offset);
     const uint8_t *elements = *(uint8_t *const *)(const void *)(message + field->offset);
@@ -226,7 +232,15 @@ static void check_skipped(char **words) {
 static void check_key(char **words) {
     buffer key = from_hexadecimal(words[1]);
     CHECK(shardkv_hash(key.bytes, key.count) == strtoul(words[2], NULL, 10));
-    CHECK(shardkv_shard(key.bytes, key.count, (uint32_t)strtoul(words[3], NULL, 10)) == strtoul(words[4], NULL, 10));
+    uint32_t shard_count = (uint32_t)strtoul(words[3], NULL, 10);
+    CHECK(shardkv_shard(key.bytes, key.count, shard_count, false) == strtoul(words[4], NULL, 10));
+    buffer_free(&key);
+}
+
+static void check_tagged(char **words) {
+    buffer key = from_hexadecimal(words[1]);
+    uint32_t shard_count = (uint32_t)strtoul(words[2], NULL, 10);
+    CHECK(shardkv_shard(key.bytes, key.count, shard_count, true) == strtoul(words[3], NULL, 10));
     buffer_free(&key);
 }
 
@@ -240,6 +254,7 @@ static void all_vectors_hold(void) {
     } kinds[] = {
         {"header", 8, check_header}, {"status", 7, check_status},   {"message", 5, check_message},
         {"key", 5, check_key},       {"skipped", 2, check_skipped}, {"malformed", 3, check_malformed},
+        {"tagged", 4, check_tagged},
     };
     enum { KINDS = sizeof(kinds) / sizeof(*kinds) };
     int counts[KINDS] = {0};

@@ -448,9 +448,9 @@ static void hashes_are_those_of_the_contract(void) {
         const char *key = rows[index].key;
         size_t length = strlen(key);
         CHECK(shardkv_hash(key, length) == rows[index].hash);
-        CHECK(shardkv_shard(key, length, 5) == rows[index].of_5);
-        CHECK(shardkv_shard(key, length, 8) == rows[index].of_8);
-        CHECK(shardkv_shard(key, length, 10) == rows[index].of_10);
+        CHECK(shardkv_shard(key, length, 5, false) == rows[index].of_5);
+        CHECK(shardkv_shard(key, length, 8, false) == rows[index].of_8);
+        CHECK(shardkv_shard(key, length, 10, false) == rows[index].of_10);
     }
     CHECK(shardkv_hash("", 0) == 2166136261u);
     CHECK(shardkv_hash("a\0b", 3) != shardkv_hash("a", 1));

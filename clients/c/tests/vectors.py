@@ -9,6 +9,7 @@
     malformed TYPE HEX
     skipped HEX                                   the whole frame
     key HEX HASH SHARD_COUNT SHARD
+    tagged HEX SHARD_COUNT SHARD                  in a map with hashTags
 
 "-" stands for no bytes. FIELDS has no spaces: {name=value,...}, names in ascending order, defaults left out; bytes and
 text in hexadecimal digits, lists as [value,...].
@@ -30,6 +31,8 @@ def read_types():
         if message := re.match(r"\s*(?:message|enum) (\w+) \{(\}?)", line):
             types[message[1]] = {}
             open_messages += [] if message[2] else [message[1]]
+        elif re.match(r"\s*oneof ", line):
+            open_messages.append(open_messages[-1])
         elif re.match(r"\s*\}", line) and open_messages:
             open_messages.pop()
         elif (field := re.match(r"\s*(?:repeated )?(\w+) (\w+) = \d+", line)) and open_messages:
@@ -78,3 +81,6 @@ keys = read("keys.json")
 for vector in keys["keys"]:
     for count, shard in zip(keys["shard_counts"], vector["shards"], strict=True):
         print("key", vector["key"] or "-", vector["hash"], count, shard)
+for vector in keys["tagged_keys"]:
+    for count, shard in zip(keys["shard_counts"], vector["shards"], strict=True):
+        print("tagged", vector["key"] or "-", count, shard)

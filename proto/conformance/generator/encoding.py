@@ -13,7 +13,7 @@ class Schema:
 
     STATEMENT = re.compile(
         r"reserved [^;]*;"
-        r"|(?P<block>message|enum|service) (?P<name>\w+) \{"
+        r"|(?P<block>message|enum|service|oneof) (?P<name>\w+) \{"
         r"|rpc (?P<method>\w+)\((?P<request>\w+)\) returns \((?P<response>\w+)\);"
         r"|(?P<many>repeated )?(?P<kind>[\w.]+) (?P<field>\w+) = (?P<number>\d+);"
         r"|(?P<value>\w+) = (?P<value_number>\d+);"
@@ -22,10 +22,14 @@ class Schema:
 
     def __init__(self, text):
         self.messages, self.enums, self.methods, self.services = {}, {}, {}, []
-        within = []
+        self.choices = set()
+        """The fields of a oneof, as (message, name). They are written also when they have the default value."""
+        within, is_in_oneof = [], False
         for found in self.STATEMENT.finditer(re.sub(r"//[^\n]*", "", text)):
             outer = ".".join(within)
-            if found["block"]:
+            if found["block"] == "oneof" or (is_in_oneof and found[0] == "}"):
+                is_in_oneof = not is_in_oneof
+            elif found["block"]:
                 within.append(found["name"])
                 self._begin(found["block"], ".".join(within))
             elif found["method"]:
@@ -36,6 +40,8 @@ class Schema:
                 inner = f"{outer}.{found['kind']}"
                 kind = inner if inner in self.messages or inner in self.enums else found["kind"]
                 self.messages[outer].append((int(found["number"]), found["field"], kind, bool(found["many"])))
+                if is_in_oneof:
+                    self.choices.add((outer, found["field"]))
             elif found["value"]:
                 self.enums[outer][found["value"]] = int(found["value_number"])
             elif found[0] == "}":
@@ -54,7 +60,9 @@ class Schema:
         unknown = set(fields) - {name for _, name, _, _ in self.messages[message]}
         assert not unknown, f"{message} has no {unknown}"
         return b"".join(
-            self._field(number, kind, many, fields[name])
+            self._value(number, kind, fields[name])
+            if (message, name) in self.choices
+            else self._field(number, kind, many, fields[name])
             for number, name, kind, many in sorted(self.messages[message])
             if name in fields
         )
@@ -65,17 +73,23 @@ class Schema:
             return key(number, 2) + prefixed(b"".join(pack(int(item)) for item in value)) if value else b""
         if many:
             return b"".join(self._value(number, kind, item) for item in value)
-        return self._value(number, kind, value) if value or kind in self.messages else b""
+        if kind in self.messages or kind in ("bytes", "string"):
+            return self._value(number, kind, value) if value or kind in self.messages else b""
+        return self._value(number, kind, value) if self._number(kind, value) else b""
 
     def _value(self, number, kind, value):
         if kind in ("bytes", "string"):
             return key(number, 2) + prefixed(bytes.fromhex(value) if kind == "bytes" else value.encode())
         if kind == "fixed64":
-            return key(number, 1) + Struct("<Q").pack(int(value)) if int(value) else b""
+            return key(number, 1) + Struct("<Q").pack(int(value))
         if kind in self.messages:
             return key(number, 2) + prefixed(self.encode(kind, value))
-        number_value = self.enums[kind][value] if kind in self.enums else int(value)
-        return key(number, 0) + varint(number_value) if number_value else b""
+        return key(number, 0) + varint(self._number(kind, value))
+
+    def _number(self, kind, value):
+        if kind in self.enums:
+            return self.enums[kind][value]
+        return int(value) << 1 ^ int(value) >> 63 if kind == "sint64" else int(value)
 
 
 def varint(value):

@@ -9,6 +9,12 @@ MAX_U64, MAX_I64, NOW = str(2**64 - 1), str(2**63 - 1), str(1_700_000_000_000)
 EVERY_BYTE = bytes(range(256)).hex()
 VERSION = str(31_000_000 << 32 | 7)
 CALL = {"client": "81985529216486895", "number": "300", "first_open": "298", "began_ms": NOW}
+CONDITIONS = {
+    "absent": {"absent": True},
+    "present": {"present": True},
+    "it has a value": {"value": b"red".hex()},
+    "it has the empty value": {"value": ""},
+}
 VIEW = {
     "shard": 3,
     "epoch": "7",
@@ -91,9 +97,12 @@ def write_frames():
     yield request("set", method, {**apple, "ttl_ms": "60000"})
     yield request("set: with a call id", method, {**apple, "view": "7", "call": CALL})
     yield request("set: of a caller that knows no shards", method, {**apple, "call": {"client": "1", "began_ms": NOW}})
-    every = {"view": "2", "call": dict.fromkeys(CALL, MAX_U64), "durability": "MEMORY", "if_version": MAX_U64}
-    only_set = {"value": EVERY_BYTE, "ttl_ms": MAX_I64, "if_absent": True, "with_version": True}
+    every = {"view": "2", "call": dict.fromkeys(CALL, MAX_U64), "durability": "MEMORY"}
+    every |= {"condition": {"version": MAX_U64}, "with_old_value": True}
+    only_set = {"value": EVERY_BYTE, "ttl_ms": MAX_I64, "with_version": True, "keep_ttl": True}
     yield request("set: every field", method, {"key": EVERY_BYTE, **only_set, **every})
+    for name, condition in CONDITIONS.items():
+        yield request(f"set: if {name}", method, {**apple, "condition": condition})
     yield request("set: a negative TTL", method, {"key": "61", "ttl_ms": "-1"})
     yield request("set: the most negative TTL", method, {"key": "61", "ttl_ms": str(-(2**63))})
     yield request("set: a value of 16,384 bytes", method, {"key": "00ff", "value": "5a" * 16384})
@@ -101,10 +110,12 @@ def write_frames():
     yield response("set: done, with its version", method, {"version": VERSION})
     yield response("set: the key has a value", method, {"condition_failed": True, "version": MAX_U64})
     yield response("set: the key has no value", method, {"condition_failed": True})
+    yield response("set: the old value", method, {"was_found": True, "value": EVERY_BYTE})
     method = "kv.Kv.Delete"
     yield request("delete", method, {"key": b"apple".hex()})
     yield request("delete: every field", method, {"key": EVERY_BYTE, **every})
-    yield response("delete: done", method, {})
+    yield response("delete: there was no value", method, {})
+    yield response("delete: done", method, {"was_found": True})
     yield response("delete: another version", method, {"condition_failed": True, "version": VERSION})
     method = "kv.Kv.ReplicateSet"
     yield request("replicate", method, {**apple, "view": "7", "call": CALL})
@@ -113,6 +124,47 @@ def write_frames():
     method = "kv.Kv.RaiseVersions"
     yield request("raise versions", method, {"shard": 3, "above": VERSION})
     yield response("raise versions", method, {})
+
+
+def compound_frames():
+    named = {"view": "7", "call": CALL, "durability": "DURABLE"}
+    method = "kv.Kv.Increment"
+    yield request("increment", method, {"key": "6e", "amount": "1"})
+    yield request("increment: the limit 0", method, {"key": "6e", "amount": "-1", "limit": "0"})
+    extremes = {"amount": str(-(2**63)), "ttl_ms": "60000", "limit": MAX_I64}
+    yield request("increment: every field", method, {"key": EVERY_BYTE, **extremes, **named})
+    yield response("increment: done", method, {"version": VERSION, "counter": "-3", "ttl_ms_remaining": "59000"})
+    yield response("increment: refused", method, {"condition_failed": True, "was_found": True, "counter": MAX_I64})
+    method = "kv.Kv.Touch"
+    touch = {"key": "61", "with_value": True, "ttl_ms": "60000", "condition": {"value": "62"}}
+    yield request("touch: every field", method, {**touch, **named})
+    yield response("touch: done", method, {"version": VERSION, "was_found": True, "value": "62"})
+    method = "kv.Kv.Transact"
+    checks = [{"key": "61", "condition": condition} for condition in CONDITIONS.values()]
+    then = [{"set": {"key": "61"}}, {"delete": {"key": "62"}}, {"increment": {"key": "6e"}}, {"touch": touch}]
+    branches = {"then": then, "otherwise": [{"get": {"key": "61"}}]}
+    yield request("transact: every field", method, {"checks": checks, **branches, **named})
+    yield response("transact: done", method, {"version": VERSION, "results": [{}, {"was_found": True, "counter": "1"}]})
+    method = "kv.Kv.Lock"
+    lock = {"key": "61", "owner": b"me".hex(), "ttl_ms": "15000", "wait_ms": 10_000, "ticket": NOW + "000"}
+    yield request("lock: every field", method, {**lock, **named})
+    yield response("lock: taken by another", method, {"condition_failed": True, "value": "62", "ticket": NOW + "000"})
+
+
+def listing_frames():
+    record = {"key": "61", "value": EVERY_BYTE, "ttl_ms_remaining": "1", "version": VERSION}
+    method = "kv.Kv.Scan"
+    yield request("scan: all keys", method, {})
+    page = {"page_token": "00ff", "keys_only": True, "max_page_bytes": 4096}
+    yield request("scan: every field", method, {"prefix": "61", **page})
+    items = [{**record, "value_bytes": 256}]
+    yield response("scan: a page", method, {"items": items, "next_page_token": "00ff", "next_shard": 3})
+    method = "kv.Kv.Watch"
+    position = {"cursor": "00ff", "after": VERSION, "with_existing": True}
+    yield request("watch: every field", method, {"key": "61", "is_prefix": True, **position, "wait_ms": 20_000})
+    changes = [record, {"key": "62", "version": VERSION, "deleted": True}]
+    yield response("watch: changes", method, {"changes": changes, "cursor": "00ff"})
+    yield response("watch: begin again", method, {"begin_again": True})
 
 
 def other_frames():
@@ -226,7 +278,15 @@ def refusals():
 
 
 def frames():
-    encoded = [*connection_frames(), *get_frames(), *write_frames(), *other_frames(), *refusals()]
+    encoded = [
+        *connection_frames(),
+        *get_frames(),
+        *write_frames(),
+        *compound_frames(),
+        *listing_frames(),
+        *other_frames(),
+        *refusals(),
+    ]
     seen = {entry.get("message") for entry in encoded}
     nested = {kind for fields in SCHEMA.messages.values() for _, _, kind, _ in fields}
     missing = set(SCHEMA.messages) - seen - nested

@@ -15,7 +15,10 @@ def samples():
 
 
 def fields_of(message, numbers):
-    return {name: sample(kind, many, numbers) for _, name, kind, many in SCHEMA.messages[message]}
+    """Of a oneof only the first field."""
+    fields = SCHEMA.messages[message]
+    left_out = [name for _, name, _, _ in fields if (message, name) in SCHEMA.choices][1:]
+    return {name: sample(kind, many, numbers) for _, name, kind, many in fields if name not in left_out}
 
 
 def sample(kind, many, numbers):

@@ -7,11 +7,12 @@ def text(num_shards="4", nodes=NODE, shards="", more=""):
     return f'{{"numShards":{num_shards},"nodes":{{{nodes}}},"shards":{{{shards}}}{more}}}'
 
 
-def valid_map(name, file, num_shards, nodes, shards, epoch=None):
+def valid_map(name, file, num_shards, nodes, shards, epoch=None, hash_tags=False):
     shards = {str(shard): members for shard, members in shards.items()}
     expected = {
         "epoch": None if epoch is None else str(epoch),
         "num_shards": num_shards,
+        "hash_tags": hash_tags,
         "nodes": nodes,
         "shards": shards,
     }
@@ -63,6 +64,8 @@ def valid():
     )
     yield valid_map("a minimum of members", text(shards='"1":["n1"]', more=',"minMembers":1'), 4, one, {1: ["n1"]})
     yield valid_map("the greatest minimum of members", text(more=',"minMembers":255'), 4, one, {})
+    yield valid_map("hash tags", text(more=',"hashTags":true'), 4, one, {}, hash_tags=True)
+    yield valid_map("no hash tags", text(more=',"hashTags":false'), 4, one, {})
     yield valid_map("epoch 0", text(more=',"epoch":0'), 4, one, {}, epoch=0)
     yield valid_map("the greatest epoch", text(more=',"epoch":9223372036854775807'), 4, one, {}, epoch=2**63 - 1)
     yield valid_map("the most shards", text("1048576", shards='"1048576":["n1"]'), 1 << 20, one, {1 << 20: ["n1"]})
@@ -102,6 +105,7 @@ def invalid():
     yield invalid_map("nothing is there", "{}", ("numShards", "missing"), ("nodes", "missing"), ("shards", "missing"))
     for file, found in (("null", "null"), ("[]", "an array"), ("7", "7"), ('"x"', "a string"), ("true", "true")):
         yield invalid_map(f"the top is {found}", file, ("top level", f"expected an object, found {found}"))
+    yield invalid_map("hash tags 1", text(more=',"hashTags":1'), ("hashTags", "expected true or false, found 1"))
     for number in ("0", "-3", "1048577", "99999999999999999999"):
         yield invalid_map(f"{number} shards", text(number), ("numShards", f"{number} is outside 1…1048576"))
     for file, found in (
