@@ -14,11 +14,11 @@ from .errors import ShardKVError
 from .options import Options
 from .shell import run_shell
 
-_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0}
+_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 
 
 def _duration(text: str) -> float:
-    match = re.fullmatch(r"([0-9]+(?:\.[0-9]+)?)(ms|s|m)", text)
+    match = re.fullmatch(r"([0-9]+(?:\.[0-9]+)?)(ms|s|m|h|d)", text)
     if not match or float(match[1]) == 0:
         raise argparse.ArgumentTypeError("expected a time above 0 with its unit: 250ms, 1s, 2m")
     return float(match[1]) * _UNITS[match[2]]
@@ -29,6 +29,7 @@ def _parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     shell = commands.add_parser("shell", help="read commands, a line each, and print a line for each")
     shell.add_argument("--shardmap", help="the shard map's file; without it, the environment variable SHARDKV_SHARDMAP")
+    shell.add_argument("--url", help="in place of a map: shardkv://HOST:PORT,… of nodes; without it, SHARDKV_URL")
     shell.add_argument("--nodes", help="in place of a map: HOST:PORT,… of nodes to ask for it")
     shell.add_argument("--timeout", type=_duration, help="how long a call may take, with its unit: 250ms, 1s, 2m")
     shell.add_argument("--replicate", action="store_true", help="send each set to all replicas at once")
@@ -75,16 +76,9 @@ def main() -> int:
     """The exit code: 1 if there is no client to be had, as with a faulty map, 2 if a command in a pipe failed."""
     arguments = _parser().parse_args()
     nodes = arguments.nodes.split(",") if arguments.nodes else []
-    shard_map = None if nodes else arguments.shardmap or os.environ.get("SHARDKV_SHARDMAP")
-    if not nodes and not shard_map:
-        print("error: no shard map: give --shardmap FILE, or set SHARDKV_SHARDMAP", file=sys.stderr)
-        return 1
+    cluster = None if nodes else arguments.url or arguments.shardmap or os.environ.get("SHARDKV_SHARDMAP") or None
     try:
-        client = Client(
-            shard_map,
-            nodes=nodes,
-            options=_options(arguments),
-        )
+        client = Client(cluster, nodes=nodes, options=_options(arguments))
     except (ShardKVError, ValueError, OSError) as error:
         print(f"error: {error}", file=sys.stderr)
         return 1

@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 import operator
 from collections.abc import Iterable, Mapping, Sequence
+from datetime import timedelta
 from enum import Enum
 from typing import Any, Literal, SupportsIndex, cast, get_args
 
@@ -15,6 +16,8 @@ from .errors import InvalidArgumentError
 
 Key = str | bytes | bytearray | memoryview
 Value = str | bytes | bytearray | memoryview
+Duration = float | timedelta
+"""A number counts seconds."""
 Durability = Literal["memory", "logged", "durable"]
 """What a write needs of the disks of all replicas: nothing; to be there within a second; or before it returns."""
 LONGEST_SECONDS = (2**32 - 1) / 1000
@@ -40,6 +43,8 @@ def data(what: str, value: object) -> bytes:
             value = value.encode()
         except UnicodeEncodeError as error:
             raise InvalidArgumentError(f"the {what} is not valid text: {error}") from error
+    if type(value) is bytes and len(value) <= MAX_BYTES:
+        return value
     try:
         view = memoryview(value)  # type: ignore[arg-type]
     except TypeError:
@@ -48,7 +53,7 @@ def data(what: str, value: object) -> bytes:
         raise InvalidArgumentError(f"the {what} cannot be read: {error}") from error
     if view.nbytes > MAX_BYTES:
         raise InvalidArgumentError(f"the {what} is too large: {view.nbytes} bytes (limit {MAX_BYTES})")
-    return value if type(value) is bytes else view.tobytes()
+    return view.tobytes()
 
 
 def key(value: object) -> bytes:
@@ -63,7 +68,10 @@ def keys(given: Iterable[Key]) -> list[bytes]:
     """Each key once. One text or one bytes object is no list of keys."""
     if isinstance(given, (str, bytes, bytearray, memoryview)) or not isinstance(given, Iterable):
         raise TypeError(f"the keys must be a list or another iterable, not {type(given).__name__}")
-    return list(dict.fromkeys(key(each) for each in given))
+    found = dict.fromkeys([data("key", each) for each in given])
+    if b"" in found:
+        raise InvalidArgumentError("the key is empty")
+    return list(found)
 
 
 def items(given: Mapping[Any, Value]) -> dict[bytes, bytes]:
@@ -90,7 +98,11 @@ def number(what: str, value: Any) -> float:
 
 def seconds(what: str, value: object) -> float:
     """A duration; see LONGEST_SECONDS."""
-    return min(number(what, value), LONGEST_SECONDS)
+    return min(_seconds(what, value), LONGEST_SECONDS)
+
+
+def _seconds(what: str, value: object) -> float:
+    return value.total_seconds() if isinstance(value, timedelta) else number(what, value)
 
 
 def optional_seconds(timeout: object) -> float | None:
@@ -102,7 +114,7 @@ def ttl_ms(ttl: object) -> int:
     """Milliseconds, rounded up; None = 0, which means for ever on the wire."""
     if ttl is None:
         return 0
-    milliseconds = number("ttl", ttl) * 1000
+    milliseconds = _seconds("ttl", ttl) * 1000
     if milliseconds < 0:
         raise InvalidArgumentError(f"the TTL is negative: {milliseconds:g} ms")
     if milliseconds == 0:
@@ -120,29 +132,35 @@ def integer(what: str, value: object) -> int:
     return result
 
 
+def flag(what: str, value: object) -> bool:
+    if not isinstance(value, bool):
+        raise TypeError(f"{what} must be True or False, not {type(value).__name__}")
+    return value
+
+
 def durability(value: Any) -> Durability | None:
     """A level of durability; None = none is named."""
-    if not isinstance(value, str | None):
+    if value is None:
+        return None
+    if not isinstance(value, str):
         raise TypeError(f"durability must be a str, not {type(value).__name__}")
-    if value not in (None, *get_args(Durability)):
+    if value not in get_args(Durability):
         raise InvalidArgumentError(f"unknown durability {value!r}: it must be one of {', '.join(get_args(Durability))}")
-    return cast("Durability | None", value)
+    return cast("Durability", value)
 
 
-def if_version(version: object) -> int:
-    """A condition; 0 = none. None is refused: a write whose condition failed returns it."""
-    if version is OMITTED:
-        return 0
-    if version is None:
+def version(what: str, value: object) -> int:
+    """None is refused: a write whose condition failed returns it."""
+    if value is None:
         raise TypeError(
-            "if_version must be an int, not None; check whether the write that returned it has happened, "
-            "or leave if_version out to write without a condition"
+            f"{what} must be an int, not None; check whether the write that returned it has happened, "
+            f"or leave {what} out"
         )
-    if isinstance(version, bool) or not isinstance(version, int):
-        raise TypeError(f"if_version must be an int, not {type(version).__name__}")
-    if not 0 < version < 2**64:
-        raise InvalidArgumentError("if_version is no entry's version: it must be from 1 to 2**64 - 1")
-    return version
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise TypeError(f"{what} must be an int, not {type(value).__name__}")
+    if not 0 < value < 2**64:
+        raise InvalidArgumentError(f"{what} is no entry's version: it must be from 1 to 2**64 - 1")
+    return value
 
 
 def addresses(nodes: Sequence[str]) -> list[str]:

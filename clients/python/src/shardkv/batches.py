@@ -1,86 +1,259 @@
-"""Calls with many keys: so many keys at once, and one deadline for all."""
+"""Calls with many keys. They go in rounds, and a round writes once to each node that it needs."""
 
 from __future__ import annotations
 
-import asyncio
 import math
-from collections.abc import Awaitable, Callable, Iterable, Iterator
-from typing import Generic, TypeVar
+from abc import ABC, abstractmethod
+from asyncio import CancelledError
+from collections import defaultdict
+from collections.abc import Iterator
+from time import monotonic
+from typing import Generic
 
-from .errors import IndeterminateWriteError, ShardKVError
+from google.protobuf.message import DecodeError
+
+from . import kv_pb2
+from .connection import Answer, Waiter
+from .errors import ClientClosedError, ShardKVError
+from .frames import Method
+from .links import Link
+from .reads import RunningRead, first_patience, get_request
+from .replica_errors import AnyMessage
+from .retries import SharedRetries
+from .routing import Route
+from .running import RunningCall
 from .status import StatusCode
+from .writes import METHODS, is_replicated, running_write
 
-Result = TypeVar("Result")
-LARGE_BYTES = 1 << 20
-LARGE_AT_ONCE = 4
-"""So many keys with large values are under way at once: more would wait for each other until their time is over."""
+ROUND_BYTES = 4 << 20
+"""A round ends with the value that reaches this size: more would wait for each other until their time is over."""
 
 
-class Batch(Generic[Result]):
-    """Makes a call for each key, `most_at_once` at a time.
+class Batch(ABC, Generic[AnyMessage]):
+    """A round sends the first attempt of each key, and waits while answers keep coming. The keys that have no response
+    then go on as calls of their own.
 
-    A `timeout` is for the whole batch. Without one each key has `key_timeout`, and the batch takes as long as it needs
-    while keys succeed; when those that failed have taken `key_timeout` in all, no more are sent.
+    A `timeout` is for the whole batch. Without one, the batch takes as long as it needs while keys succeed; when rounds
+    with failures have taken the client's timeout in all, no more keys are sent.
     """
+
+    def __init__(self, link: Link, method: Method, response: type[AnyMessage], timeout: float | None) -> None:
+        self._link, self._cluster, self._method, self._response = link, link.cluster, method, response
+        self._deadline = math.inf if timeout is None else monotonic() + timeout
+        self._key_timeout = link.cluster.options.timeout if timeout is None else math.inf
+        self.responses: dict[bytes, AnyMessage] = {}
+        self.failures: dict[bytes, ShardKVError] = {}
+
+    @abstractmethod
+    def _rounds(self) -> Iterator[list[bytes]]:
+        """The keys of each round."""
+
+    @abstractmethod
+    def _first_node(self, route: Route, chosen: list[str]) -> str | None:
+        """Where the first attempts of a shard go; None = there are none. The round writes to `chosen` already."""
+
+    @abstractmethod
+    def _first_request(self, key: bytes, route: Route) -> bytes: ...
+
+    @abstractmethod
+    def _go_on(
+        self, key: bytes, route: Route, deadline: float, first: tuple[str, Answer, float] | None
+    ) -> RunningCall[AnyMessage]:
+        """`first` has the node, the answer and the time of the first attempt."""
+
+    def _succeeded(self, key: bytes, route: Route) -> None:
+        """At the first attempt."""
+
+    async def run(self) -> None:
+        """Fills `responses` and `failures`. If it is cancelled, an IndeterminateWriteError may be the cause."""
+        patience = self._key_timeout
+        for keys in self._rounds():
+            began, failures = monotonic(), len(self.failures)
+            if self._cluster.is_closed:
+                self.failures |= dict.fromkeys(keys, ClientClosedError("the client was closed"))
+            elif began >= self._deadline or patience <= 0:
+                unsent = ShardKVError(StatusCode.DEADLINE_EXCEEDED, "the call's time was over before this key was sent")
+                self.failures |= dict.fromkeys(keys, unsent)
+            else:
+                await self._round(keys, began)
+            if len(self.failures) > failures:
+                patience -= monotonic() - began
+
+    async def _round(self, keys: list[bytes], began: float) -> None:
+        waiter = Waiter(0)
+        parts = self._send(keys, waiter, min(self._deadline - began, self._key_timeout))
+        calls: dict[bytes, RunningCall[AnyMessage]] = {}
+        try:
+            heard_at = began
+            try:
+                heard_at = await self._wait_while_answers_come(waiter, began)
+            finally:
+                self._collect(parts, heard_at, calls)
+            if calls:
+                await self._finish(calls)
+        except CancelledError as cancelled:
+            raise cancelled from next(filter(None, (call.doubt() for call in calls.values())), None)
+        finally:
+            for call in calls.values():
+                call.close()
+
+    def _send(self, keys: list[bytes], waiter: Waiter, timeout: float) -> dict[str | None, list[_First]]:
+        """Returns the first attempts by node."""
+        routing = self._cluster.routing
+        shard_of, first_request = routing.map.shard_of, self._first_request
+        parts: defaultdict[str | None, list[_First]] = defaultdict(list)
+        targets: dict[int, tuple[Route, str | None]] = {}
+        chosen: list[str] = []
+        for key in keys:
+            shard = shard_of(key)
+            if shard not in targets:
+                route = routing.route(shard)
+                targets[shard] = route, self._first_node(route, chosen) if route.members else None
+            route, node = targets[shard]
+            parts[node].append((key, route, Answer(first_request(key, route) if node else b"", waiter)))
+        self._cluster.budget.deposit()
+        for node, part in parts.items():
+            if node:
+                waiter.due += len(part)
+                self._link.connections.send(node, self._method, [answer for _, _, answer in part], timeout)
+        return parts
+
+    async def _wait_while_answers_come(self, waiter: Waiter, heard_at: float) -> float:
+        """Returns the time since which nothing has come."""
+        patience = first_patience(self._cluster.options, min(self._deadline - heard_at, self._key_timeout), 3)
+        while waiter.due > 0 and monotonic() < self._deadline:
+            before = waiter.due, waiter.pieces
+            await self._link.wait(waiter, min(heard_at + patience, self._deadline))
+            if before == (waiter.due, waiter.pieces):
+                break
+            heard_at = monotonic()
+        return heard_at
+
+    def _collect(
+        self, parts: dict[str | None, list[_First]], heard_at: float, calls: dict[bytes, RunningCall[AnyMessage]]
+    ) -> None:
+        """Takes the responses, and adds a call for each other key."""
+        deadline = min(self._deadline, heard_at + self._key_timeout)
+        decode, responses, succeeded = self._response.FromString, self.responses, self._succeeded
+        for node, part in parts.items():
+            others = len(calls)
+            for key, route, answer in part:
+                if type(answer.outcome) is bytes:
+                    try:
+                        responses[key] = decode(answer.outcome)
+                        succeeded(key, route)
+                        continue
+                    except DecodeError:
+                        pass  # the key's own call meets it again
+                try:
+                    route = route if node else self._cluster.route(route.shard)
+                    calls[key] = self._go_on(key, route, deadline, (node, answer, heard_at) if node else None)
+                except ShardKVError as error:
+                    self.failures[key] = error
+            if node and len(calls) == others:
+                self._cluster.health.answered(node)
+
+    async def _finish(self, calls: dict[bytes, RunningCall[AnyMessage]]) -> None:
+        """Runs the calls side by side, and removes each when it ends."""
+        waiter, budget, alarms = Waiter(), SharedRetries(self._cluster.budget, len(calls)), self._link.alarms
+        for call in calls.values():
+            call.budget, call.waiter.wake = budget, waiter.end
+        while calls:
+            waiter.due, now = 1, monotonic()
+            is_alarm, alarms = alarms != self._link.alarms, self._link.alarms
+            for key, call in list(calls.items()):
+                if is_alarm or call.waiter.due <= 0 or now >= call.wake_at:
+                    try:
+                        if (response := call.advance()) is None:
+                            continue
+                        self.responses[key] = response
+                    except ShardKVError as error:
+                        self.failures[key] = error
+                    calls.pop(key).close()
+            if calls and alarms == self._link.alarms:
+                await self._link.wait(waiter, min(call.wake_at for call in calls.values()))
+
+
+_First = tuple[bytes, Route, Answer]
+
+
+class ReadBatch(Batch[kv_pb2.GetResponse]):
+    """A round asks as few nodes as it can. The rounds take turns among the replicas."""
+
+    def __init__(self, link: Link, keys: list[bytes], timeout: float | None) -> None:
+        super().__init__(link, Method.GET, kv_pb2.GetResponse, timeout)
+        self._keys = keys
+
+    def _rounds(self) -> Iterator[list[bytes]]:
+        size = self._cluster.options.max_concurrent_keys
+        return (self._keys[start : start + size] for start in range(0, len(self._keys), size))
+
+    def _first_node(self, route: Route, chosen: list[str]) -> str:
+        for node in chosen:
+            if node in route.members:
+                return node
+        node = self._cluster.read_order(route.members)[0]
+        if self._cluster.health.well([node]):
+            chosen.append(node)
+        return node
+
+    def _first_request(self, key: bytes, route: Route) -> bytes:
+        return get_request(key)
+
+    def _go_on(
+        self, key: bytes, route: Route, deadline: float, first: tuple[str, Answer, float] | None
+    ) -> RunningCall[kv_pb2.GetResponse]:
+        read = RunningRead(self._link, route, Method.GET, get_request(key), kv_pb2.GetResponse, deadline)
+        if first:
+            node, answer, sent_at = first
+            read.adopt(
+                [node, *(other for other in self._cluster.read_order(route.members) if other != node)], answer, sent_at
+            )
+        return read
+
+
+class WriteBatch(Batch[kv_pb2.WriteResponse]):
+    """Sets or Deletes, not both, and at least one. Each key is a call with an id of its own."""
 
     def __init__(
         self,
-        call: Callable[[bytes, float], Awaitable[Result]],
-        is_large: Callable[[bytes], bool],
-        *,
+        link: Link,
+        requests: dict[bytes, kv_pb2.SetRequest] | dict[bytes, kv_pb2.DeleteRequest],
         timeout: float | None,
-        key_timeout: float,
-        most_at_once: int,
     ) -> None:
-        self._call = call
-        self._is_large = is_large
-        self._loop = asyncio.get_running_loop()
-        self._deadline = math.inf if timeout is None else self._loop.time() + timeout
-        self._key_timeout = key_timeout if timeout is None else math.inf
-        self._most_at_once = most_at_once
-        self._large_at_once = 0
-        self._has_ended = asyncio.Event()
-        self._doubts: list[IndeterminateWriteError] = []
-        self.values: dict[bytes, Result] = {}
-        self.failures: dict[bytes, ShardKVError] = {}
+        sample = requests[next(iter(requests))]
+        super().__init__(link, METHODS[type(sample)], kv_pb2.WriteResponse, timeout)
+        self._requests = requests
+        self._is_replicated = is_replicated(link.cluster.options, sample)
 
-    async def run(self, keys: Iterable[bytes]) -> None:
-        """Fills `values` and `failures`. If it is cancelled, an IndeterminateWriteError may be the cause."""
-        left = iter(keys)
-        try:
-            async with asyncio.TaskGroup() as tasks:
-                for _, first in zip(range(self._most_at_once), left, strict=False):
-                    tasks.create_task(self._work(first, left))
-        except asyncio.CancelledError as cancelled:
-            raise cancelled from next(iter(self._doubts), None)
-        unsent = ShardKVError(StatusCode.DEADLINE_EXCEEDED, "the call's time was over before this key was sent")
-        self.failures.update(dict.fromkeys(left, unsent))
+    def _rounds(self) -> Iterator[list[bytes]]:
+        keys: list[bytes] = []
+        size = 0
+        for key, request in self._requests.items():
+            keys.append(key)
+            size += request.ByteSize()
+            if size >= ROUND_BYTES or len(keys) == self._cluster.options.max_concurrent_keys:
+                yield keys
+                keys, size = [], 0
+        if keys:
+            yield keys
 
-    async def _work(self, key: bytes | None, left: Iterator[bytes]) -> None:
-        """One key after the other, until none or no time is left."""
-        patience = self._key_timeout
-        while key is not None:
-            while self._large_at_once >= LARGE_AT_ONCE and self._is_large(key):
-                await self._has_ended.wait()
-            began = self._loop.time()
-            try:
-                self.values[key] = await self._one(key, min(self._deadline - began, self._key_timeout))
-            except ShardKVError as error:
-                self.failures[key] = error
-                patience -= self._loop.time() - began
-            except asyncio.CancelledError as cancelled:
-                if doubt := IndeterminateWriteError.behind(cancelled):
-                    self._doubts.append(doubt)
-                raise
-            is_over = patience <= 0 or self._loop.time() >= self._deadline
-            key = None if is_over else next(left, None)
+    def _first_node(self, route: Route, chosen: list[str]) -> str | None:
+        return route.members[0] if route.has_view and not self._is_replicated else None
 
-    async def _one(self, key: bytes, timeout: float) -> Result:
-        is_large = self._is_large(key)
-        self._large_at_once += is_large
-        try:
-            return await self._call(key, timeout)
-        finally:
-            self._large_at_once -= is_large
-            self._has_ended.set()  # wakes all that wait now
-            self._has_ended.clear()
+    def _first_request(self, key: bytes, route: Route) -> bytes:
+        request = self._requests[key]
+        request.view = route.view
+        self._link.series[route.shard].begin(request.call)
+        return request.SerializeToString()
+
+    def _succeeded(self, key: bytes, route: Route) -> None:
+        self._link.series[route.shard].end(self._requests[key].call)
+
+    def _go_on(
+        self, key: bytes, route: Route, deadline: float, first: tuple[str, Answer, float] | None
+    ) -> RunningCall[kv_pb2.WriteResponse]:
+        write = running_write(self._link, route, self._requests[key], deadline)
+        if first:
+            write.adopt(*first[1:])
+        return write

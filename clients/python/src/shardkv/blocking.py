@@ -1,190 +1,139 @@
-"""The blocking client: the asyncio client in a thread of its own."""
+"""The blocking client: each call runs in its caller's thread."""
 
 from __future__ import annotations
 
+import functools
 import os
-import sys
-import threading
-from collections.abc import Coroutine, Iterable, Mapping, Sequence
-from types import TracebackType
-from typing import Any, NoReturn, TypeVar
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from typing import Any, Concatenate, NoReturn, ParamSpec, Self, TypeVar
 
-from . import arguments, forks
-from .arguments import OMITTED, Durability, Key, Omitted, Value
-from .client import AsyncClient, Entry
-from .errors import ClientClosedError
-from .loop_thread import LoopThread, refuse_at_the_end
+from .arguments import OMITTED, Durability, Duration, Key, Omitted, Value
+from .calls import Calls, checked
+from .locks import DEFAULT_TTL_SECONDS, Lock
+from .map_sources import map_source
 from .options import Options
+from .scans import Item, Pages
+from .sessions import BlockingSession, finish
 from .shard_map import ShardMap
+from .watches import Watch
 
+Arguments = ParamSpec("Arguments")
 Result = TypeVar("Result")
 
 
+def _blocking(
+    call: Callable[Concatenate[Calls, Arguments], Coroutine[Any, Any, Result]],
+) -> Callable[Concatenate[Client, Arguments], Result]:
+    """The method of `Client` with the arguments and the documentation of this call."""
+
+    @functools.wraps(call)
+    def method(self: Client, /, *arguments: Arguments.args, **named: Arguments.kwargs) -> Result:
+        return finish(call(self._calls, *arguments, **named))
+
+    return method
+
+
 class Client:
-    """Gets, sets and deletes keys of a cluster. Any number of threads may share one; close it, or use it in `with`.
+    """Calls a cluster. Any number of threads may share one; close it, or use it in `with`.
 
-    The calls are those of AsyncClient. In a forked child it goes on with connections of the child's own.
+    Text is taken as UTF-8. A time is a number of seconds, or a `timedelta`. A `timeout` includes all retries. A
+    `durability` is "memory", "logged" or "durable". A call raises TypeError if an argument has a wrong type, else
+    ShardKVError. In a forked child the client goes on with connections of the child's own.
     """
-
-    _thread: LoopThread | None = None
 
     def __init__(
         self,
-        shard_map: str | os.PathLike[str] | None = None,
+        cluster: str | os.PathLike[str] | None = None,
         *,
         nodes: Sequence[str] = (),
         options: Options | None = None,
     ) -> None:
-        self._client = AsyncClient(shard_map, nodes=nodes, options=options)
-        self._lock = threading.RLock()
-        self._is_closed = False
-        self._thread = LoopThread(self._client)
-        forks.watch(self)
+        """`cluster` is a URL as "shardkv://a:9000,b:9000", or the path of a shard map's file. `nodes`, a list of
+        "HOST:PORT", may take its place. Without both, the URL is SHARDKV_URL, or else shardkv://127.0.0.1:9000.
 
-    def __enter__(self) -> Client:
+        Raises ShardKVError if it gets no shard map.
+        """
+        self.options = checked(options)
+        self._session = BlockingSession(map_source(cluster, nodes), self.options)
+        self._calls = Calls(self._session)
+        self._session.open()
+
+    def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
-
-    def __del__(self) -> None:
-        if self._thread:
-            self._thread.stop(wait=False)
 
     def __getstate__(self) -> NoReturn:
         raise TypeError("a client cannot be copied or pickled: make one in each process")
 
     def close(self) -> None:
-        """Fails the calls under way and closes the connections."""
-        if sys.is_finalizing():
-            return
-        with self._lock:
-            self._is_closed = True
-        if self._thread:
-            self._thread.stop()
-
-    def after_fork(self) -> None:
-        """In a forked child: its first call opens the client anew."""
-        self._lock = threading.RLock()
-        if self._thread:
-            self._thread.leave_to_parent()
-            self._thread = None
+        """Closes the connections. The calls of other threads fail within 0.2 s."""
+        self._session.close()
 
     @property
     def shard_map(self) -> ShardMap:
-        """The map in force."""
-        self._open_thread()
-        return self._client.shard_map
+        """The map in force. The client looks for a newer one while it is used."""
+        with self._session.link() as link:
+            return link.cluster.routing.map
 
-    def get(self, key: Key, *, timeout: float | None = None) -> bytes | None:
-        """The key's value; None if there is none."""
-        return self._run(self._client.get(key, timeout=timeout), timeout)
+    get = _blocking(Calls.get)
+    get_entry = _blocking(Calls.get_entry)
+    exists = _blocking(Calls.exists)
+    set = _blocking(Calls.set)
+    set_if_absent = _blocking(Calls.set_if_absent)
+    compare_and_set = _blocking(Calls.compare_and_set)
+    get_and_set = _blocking(Calls.get_and_set)
+    delete = _blocking(Calls.delete)
+    get_and_delete = _blocking(Calls.get_and_delete)
+    touch = _blocking(Calls.touch)
+    get_and_touch = _blocking(Calls.get_and_touch)
+    increment = _blocking(Calls.increment)
+    transact = _blocking(Calls.transact)
+    get_many = _blocking(Calls.get_many)
+    set_many = _blocking(Calls.set_many)
+    delete_many = _blocking(Calls.delete_many)
 
-    def get_entry(self, key: Key, *, timeout: float | None = None) -> Entry | None:
-        """The key's value with its time to live and its version; None if there is none."""
-        return self._run(self._client.get_entry(key, timeout=timeout), timeout)
+    def scan(self, prefix: Key = b"", *, values: bool = True, timeout: Duration | None = None) -> Iterator[Item]:
+        """The keys of the whole cluster that begin with a prefix, in no order. `timeout` is for each page.
 
-    def set(
-        self,
-        key: Key,
-        value: Value,
-        *,
-        ttl: float | None = None,
-        if_version: int | Omitted = OMITTED,
-        durability: Durability | None = None,
-        timeout: float | None = None,
-    ) -> int | None:
-        """Stores a value on all replicas, for `ttl` seconds; None = until it is replaced or deleted.
-
-        With `if_version` only if nobody has written the key since. Returns the new entry's version; None = another
-        version is in place, or none, and nothing has changed. `if_version=None` raises TypeError.
-        A Set that `Options.replicate` applies to returns 0.
+        A key that has a value all the time comes at least once, also through moves and failovers. It may come twice.
         """
-        work = self._client.set(key, value, ttl=ttl, if_version=if_version, durability=durability, timeout=timeout)
-        return self._run(work, timeout, is_write=True)
+        pages = Pages(self._session, prefix, values, timeout)
+        while pages.has_more:
+            yield from finish(pages.next())
 
-    def set_if_absent(
-        self, key: Key, value: Value, *, ttl: float | None = None, timeout: float | None = None
-    ) -> int | None:
-        """Stores a value if the key has none. Returns the new entry's version; None = the key has a value."""
-        work = self._client.set_if_absent(key, value, ttl=ttl, timeout=timeout)
-        return self._run(work, timeout, is_write=True)
-
-    def compare_and_set(
-        self, key: Key, expected: Value, new: Value, *, ttl: float | None = None, timeout: float | None = None
-    ) -> bool:
-        """Replaces a value if it is the expected one. Returns whether it was; if not, nothing has changed."""
-        work = self._client.compare_and_set(key, expected, new, ttl=ttl, timeout=timeout)
-        return self._run(work, timeout, is_write=True)
-
-    def delete(
+    def watch(
         self,
         key: Key,
         *,
-        if_version: int | Omitted = OMITTED,
+        prefix: bool = False,
+        existing: bool = False,
+        after: int | Omitted = OMITTED,
+        timeout: Duration | None = None,
+    ) -> Watch:
+        """The changes of a key from now on; with `prefix`, those of all keys that begin with it.
+
+        With `existing`, the values that are there come first. With `after`, the changes since that version do; then
+        all keys must be of one shard. A key's changes come in order and arrive at its newest state, but may skip
+        states between. `timeout` is for this call, which returns when the watch has begun.
+        """
+        return finish(Watch(self._session, key, prefix, existing, after, timeout).begin())
+
+    def lock(
+        self,
+        key: Key,
+        *,
+        ttl: Duration = DEFAULT_TTL_SECONDS,
+        wait: Duration | None = None,
+        name: Value | None = None,
+        on_lost: Callable[[], object] | None = None,
         durability: Durability | None = None,
-        timeout: float | None = None,
-    ) -> bool:
-        """Removes a key; it need not be there. With `if_version` only if nobody has written the key since.
+    ) -> Lock:
+        """A lock, for `with client.lock("report") as lock`. Waiters get it in the order in which they came.
 
-        Returns whether it happened: False = another version is in place, or none. `if_version=None` raises TypeError.
+        `with` raises LockTimeoutError after the time `wait`; None = it waits for ever, 0 = it only tries. The lock of a
+        holder that dies is free after `ttl`, and a holder that cannot renew it for that long loses it. `name` begins
+        the key's value; by default it is the host and the process.
         """
-        work = self._client.delete(key, if_version=if_version, durability=durability, timeout=timeout)
-        return self._run(work, timeout, is_write=True)
-
-    def increment(self, key: Key, by: int = 1, *, ttl: float | None = None, timeout: float | None = None) -> int:
-        """Adds to a number that is stored as decimal text, and returns the sum. A key without a value counts as 0.
-
-        `ttl` is for a number that begins with this call; one that is there keeps its time to live.
-        """
-        return self._run(self._client.increment(key, by, ttl=ttl, timeout=timeout), timeout, is_write=True)
-
-    def get_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> dict[bytes, bytes]:
-        """The values of those keys that have one. If some fail, raises BatchError, which holds the other values."""
-        # Whatever makes the keys runs in the caller's thread: it may use this client.
-        return self._run(self._client.get_many(arguments.keys(keys), timeout=timeout), timeout, is_batch=True)
-
-    def set_many(
-        self,
-        values: Mapping[Key, Value] | Mapping[str, Value] | Mapping[bytes, Value],
-        *,
-        ttl: float | None = None,
-        timeout: float | None = None,
-    ) -> None:
-        """Stores values, each by itself. Raises BatchError if some keys fail; the others are stored."""
-        work = self._client.set_many(arguments.items(values), ttl=ttl, timeout=timeout)
-        self._run(work, timeout, is_write=True, is_batch=True)
-
-    def delete_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> None:
-        """Removes keys, each by itself. Raises BatchError if some fail; the others are removed."""
-        work = self._client.delete_many(arguments.keys(keys), timeout=timeout)
-        self._run(work, timeout, is_write=True, is_batch=True)
-
-    def _run(
-        self,
-        work: Coroutine[Any, Any, Result],
-        timeout: float | None,
-        *,
-        is_write: bool = False,
-        is_batch: bool = False,
-    ) -> Result:
-        try:
-            seconds = arguments.optional_seconds(timeout)
-            thread = self._open_thread()
-        except BaseException:
-            work.close()
-            raise
-        if seconds is None and not is_batch:
-            seconds = self._client.options.timeout
-        return thread.run(work, seconds, is_write=is_write)
-
-    def _open_thread(self) -> LoopThread:
-        refuse_at_the_end()
-        with self._lock:
-            if self._is_closed:
-                raise ClientClosedError
-            if self._thread is None:
-                self._thread = LoopThread(self._client)
-            return self._thread
+        return Lock(self._session, key, ttl, wait, name, on_lost, durability)

@@ -27,13 +27,12 @@ class CallSeries:
         """How far the shard's clock is ahead of the client's."""
         self._floor_ms = 0
 
-    def begin(self) -> kv_pb2.CallId:
-        """Opens a call. `end` must follow, whatever becomes of it."""
+    def begin(self, call: kv_pb2.CallId) -> None:
+        """Opens a call, and fills in its id. `end` must follow, whatever becomes of it."""
         self._number += 1
         self._open[self._number] = None
-        began_ms = max(self._now_ms() + self._offset_ms, self._floor_ms + 1) % 2**64
-        first_open = next(iter(self._open))
-        return kv_pb2.CallId(client=self._client, number=self._number, first_open=first_open, began_ms=began_ms)
+        call.client, call.number, call.first_open = self._client, self._number, next(iter(self._open))
+        call.began_ms = max(self._now_ms() + self._offset_ms, self._floor_ms + 1) % 2**64
 
     def end(self, call: kv_pb2.CallId) -> None:
         """The client will not send this call again."""

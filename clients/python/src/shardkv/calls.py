@@ -1,90 +1,289 @@
-"""The calls of an open client, with arguments that have been checked."""
+"""The calls that both clients have. Each checks its arguments, and then runs on a link of the client's session."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import TypeVar
+from collections.abc import Iterable, Mapping
+from time import monotonic
+from typing import Any, NoReturn, TypeVar
 
-from . import kv_pb2, updates
-from .batches import LARGE_BYTES, Batch
-from .cluster import Cluster
-from .errors import BatchError, ShardKVError
-from .reads import ReadOne
-from .status import StatusCode
-from .writes import Write, write
+from . import arguments, kv_pb2, reads
+from .arguments import OMITTED, Durability, Duration, Key, Omitted, Value
+from .batches import ReadBatch, WriteBatch
+from .errors import BatchError, LimitError
+from .operations import Check, Do, Entry, Operation, Outcome, entry_in, seconds_left, transaction, value_in
+from .options import Options
+from .sessions import Session
+from .writes import WriteRequest, running_write
 
 Result = TypeVar("Result")
 
 
-async def read(cluster: Cluster, key: bytes, timeout: float, *, with_metadata: bool = False) -> kv_pb2.GetResponse:
-    """Raises ShardKVError."""
-    shard, deadline = _begin(cluster, key, timeout)
-    return await ReadOne(cluster, shard, kv_pb2.GetRequest(key=key, with_metadata=with_metadata), deadline).run()
+class Calls:
+    """Text is taken as UTF-8. A time is a number of seconds, or a `timedelta`.
 
+    A `timeout` includes all retries; None = that of `Options`. A `durability` is "memory", "logged" or "durable";
+    None = that of `Options`. A call raises TypeError if an argument has a wrong type, else ShardKVError.
+    """
 
-async def change(cluster: Cluster, request: Write, timeout: float) -> int | None:
-    """See RunningWrite. Raises ShardKVError."""
-    shard, deadline = _begin(cluster, request.key, timeout)
-    return await write(cluster, shard, request, deadline)
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self.options = session.options
 
+    def __getstate__(self) -> NoReturn:
+        raise TypeError("a client cannot be copied or pickled: make one in each process")
 
-async def increment(cluster: Cluster, key: bytes, amount: int, ttl_ms: int, timeout: float) -> int:
-    """The sum. Raises ShardKVError."""
-    shard, deadline = _begin(cluster, key, timeout)
-    return await updates.increment(cluster, shard, key, amount, ttl_ms, deadline)
+    async def get(self, key: Key, *, timeout: Duration | None = None) -> bytes | None:
+        """The key's value; None if there is none.
 
-
-async def compare_and_set(
-    cluster: Cluster, key: bytes, expected: bytes, new: bytes, ttl_ms: int, timeout: float
-) -> bool:
-    """Whether the value was the expected one. Raises ShardKVError."""
-    shard, deadline = _begin(cluster, key, timeout)
-    return await updates.compare_and_set(cluster, shard, key, expected, new, ttl_ms, deadline)
-
-
-async def read_each(cluster: Cluster, keys: Sequence[bytes], timeout: float | None) -> dict[bytes, bytes]:
-    """The values that there are, in the order of the keys. Raises BatchError. `timeout`: see Batch."""
-    last_size = LARGE_BYTES  # nothing is known of the values before the first one has come
-
-    async def one(key: bytes, timeout: float) -> bytes | None:
-        nonlocal last_size
-        response = await read(cluster, key, timeout)
-        last_size = len(response.value)
+        One replica answers, with the newest value that was acknowledged before this call, or a newer one.
+        """
+        name, seconds = arguments.key(key), self.options.timeout_of(timeout)
+        with self._session.link() as link:
+            response = await reads.get(link, name, reads.get_request(name), seconds)
         return response.value if response.was_found else None
 
-    batch = _batch(cluster, one, lambda _: last_size >= LARGE_BYTES, timeout)
-    await batch.run(keys)
-    values = {key: value for key in keys if (value := batch.values.get(key)) is not None}
-    if batch.failures:
-        raise BatchError(batch.failures, values)
-    return values
+    async def get_entry(self, key: Key, *, timeout: Duration | None = None) -> Entry | None:
+        """The key's value with its time to live and its version; None if there is none."""
+        return entry_in(await self._read(Do.get_entry(key).request, timeout))
+
+    async def exists(self, key: Key, *, timeout: Duration | None = None) -> bool:
+        """Whether the key has a value. The value is not sent."""
+        return (await self._read(kv_pb2.GetRequest(key=arguments.key(key), metadata_only=True), timeout)).was_found
+
+    async def set(
+        self,
+        key: Key,
+        value: Value,
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        if_absent: bool = False,
+        if_present: bool = False,
+        if_version: int | Omitted = OMITTED,
+        if_value: Value | Omitted = OMITTED,
+        durability: Durability | None = None,
+        timeout: Duration | None = None,
+    ) -> int | None:
+        """Stores a value on all replicas, for the time `ttl`; None = until it is replaced or deleted.
+
+        With `keep_ttl`, a key that has a value keeps its time to live. A write may have one of the conditions `if_…`;
+        `if_version=None` raises TypeError. Returns the new entry's version; None = the condition failed, and nothing
+        has changed. A Set that `Options.replicate` applies to returns 0.
+        """
+        operation = Do.set(
+            key,
+            value,
+            ttl=ttl,
+            keep_ttl=keep_ttl,
+            if_absent=if_absent,
+            if_present=if_present,
+            if_version=if_version,
+            if_value=if_value,
+        )
+        return await self._do(operation, durability, timeout)
+
+    async def set_if_absent(
+        self,
+        key: Key,
+        value: Value,
+        *,
+        ttl: Duration | None = None,
+        durability: Durability | None = None,
+        timeout: Duration | None = None,
+    ) -> int | None:
+        """Stores a value if the key has none. Returns the new entry's version; None = the key has a value."""
+        return await self._do(Do.set(key, value, ttl=ttl, if_absent=True), durability, timeout)
+
+    async def compare_and_set(
+        self,
+        key: Key,
+        expected: Value,
+        new: Value,
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        durability: Durability | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Replaces a value if it is the expected one. Returns whether it was; if not, nothing has changed."""
+        operation = Do.set(key, new, ttl=ttl, keep_ttl=keep_ttl, if_value=expected)
+        return await self._do(operation, durability, timeout) is not None
+
+    async def get_and_set(
+        self,
+        key: Key,
+        value: Value,
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        if_absent: bool = False,
+        if_present: bool = False,
+        durability: Durability | None = None,
+        timeout: Duration | None = None,
+    ) -> bytes | None:
+        """Does what `set` does. Returns the value that the key had, also if the condition fails; None = it had none.
+
+        An old value above 1 MiB raises RESOURCE_EXHAUSTED, and nothing changes.
+        """
+        request = Do.set(key, value, ttl=ttl, keep_ttl=keep_ttl, if_absent=if_absent, if_present=if_present).request
+        request.with_old_value = True
+        return await self._do(Operation(request, value_in), durability, timeout)
+
+    async def delete(
+        self,
+        key: Key,
+        *,
+        if_version: int | Omitted = OMITTED,
+        if_value: Value | Omitted = OMITTED,
+        durability: Durability | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Removes a key. Returns whether it removed a value: False = there was none, or the condition failed."""
+        return await self._do(Do.delete(key, if_version=if_version, if_value=if_value), durability, timeout)
+
+    async def get_and_delete(
+        self, key: Key, *, durability: Durability | None = None, timeout: Duration | None = None
+    ) -> bytes | None:
+        """Removes a key. Returns the value that it had, of at most 1 MiB; None = it had none."""
+        request = kv_pb2.DeleteRequest(key=arguments.key(key), with_old_value=True)
+        return await self._do(Operation(request, value_in), durability, timeout)
+
+    async def touch(
+        self,
+        key: Key,
+        ttl: Duration | None,
+        *,
+        if_version: int | Omitted = OMITTED,
+        if_value: Value | Omitted = OMITTED,
+        durability: Durability | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Gives a value a new time to live, and so a new version; None = it never expires. It never revives a key.
+
+        Returns whether it did: False = the key has no value, or the condition failed.
+        """
+        return await self._do(Do.touch(key, ttl, if_version=if_version, if_value=if_value), durability, timeout)
+
+    async def get_and_touch(
+        self, key: Key, ttl: Duration | None, *, durability: Durability | None = None, timeout: Duration | None = None
+    ) -> bytes | None:
+        """Does what `touch` does. Returns the value, of at most 1 MiB; None = there is none."""
+        request = kv_pb2.TouchRequest(key=arguments.key(key), ttl_ms=arguments.ttl_ms(ttl), with_value=True)
+        return await self._do(Operation(request, value_in), durability, timeout)
+
+    async def increment(
+        self,
+        key: Key,
+        by: int = 1,
+        *,
+        ttl: Duration | None = None,
+        limit: int | None = None,
+        durability: Durability | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
+        """Adds to a counter, which is stored as decimal text, and returns the sum. A key without a value counts as 0.
+
+        `ttl` is for a counter that begins with this call; one that is there keeps its time to live. Raises LimitError
+        if the sum would be above `limit`, or below it with a negative `by`. Raises FAILED_PRECONDITION if the value is
+        not a whole number, and OUT_OF_RANGE if the sum is not one of 64 bits. Then nothing changes.
+        """
+        request = Do.increment(key, by, ttl=ttl, limit=limit).request
+        response = await self._write(request.key, request, durability, timeout)
+        if response.condition_failed:
+            raise LimitError(response.counter, request.limit, seconds_left(response.ttl_ms_remaining))
+        return response.counter
+
+    async def transact(
+        self,
+        checks: Iterable[Check] = (),
+        *,
+        then: Iterable[Operation[Any]] = (),
+        otherwise: Iterable[Operation[Any]] = (),
+        durability: Durability | None = None,
+        timeout: Duration | None = None,
+    ) -> Outcome:
+        """Runs `then` if all checks hold, else `otherwise`, all as one step. `If` makes checks, `Do` operations.
+
+        All keys must be of one shard: give them the same `{tag}`. Each list has at most 128 items. An operation sees
+        what those before it wrote. If one is an error, the call raises it, and nothing changes.
+        """
+        key, operation = transaction(checks, then, otherwise)
+        return operation.result(await self._write(key, operation.request, durability, timeout))
+
+    async def get_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> dict[bytes, bytes]:
+        """The values of those keys that have one, in the order of the keys. Each key is read by itself.
+
+        If some fail, raises BatchError, which holds the other values.
+        """
+        names, seconds = arguments.keys(keys), arguments.optional_seconds(timeout)
+        with self._session.link() as link:
+            batch = ReadBatch(link, names, seconds)
+            await batch.run()
+        found = batch.responses.get
+        values = {name: each.value for name in names if (each := found(name)) is not None and each.was_found}
+        if batch.failures:
+            raise BatchError(batch.failures, values)
+        return values
+
+    async def set_many(
+        self,
+        values: Mapping[Key, Value] | Mapping[str, Value] | Mapping[bytes, Value],
+        *,
+        ttl: Duration | None = None,
+        durability: Durability | None = None,
+        timeout: Duration | None = None,
+    ) -> None:
+        """Stores values, each by itself. Raises BatchError if some keys fail; the others are stored."""
+        ttl_ms, level = arguments.ttl_ms(ttl), self.options.level_of(durability)
+        requests = {
+            key: kv_pb2.SetRequest(key=key, value=value, ttl_ms=ttl_ms, durability=level)
+            for key, value in arguments.items(values).items()
+        }
+        await self._write_each(requests, timeout)
+
+    async def delete_many(
+        self, keys: Iterable[Key], *, durability: Durability | None = None, timeout: Duration | None = None
+    ) -> int:
+        """Removes keys, each by itself. Returns how many had a value. Raises BatchError if some fail."""
+        level = self.options.level_of(durability)
+        requests = {key: kv_pb2.DeleteRequest(key=key, durability=level) for key in arguments.keys(keys)}
+        return sum(response.was_found for response in await self._write_each(requests, timeout))
+
+    async def _read(self, request: kv_pb2.GetRequest, timeout: Duration | None) -> kv_pb2.GetResponse:
+        seconds = self.options.timeout_of(timeout)
+        with self._session.link() as link:
+            return await reads.get(link, request.key, request.SerializeToString(), seconds)
+
+    async def _do(
+        self, operation: Operation[Result], durability: Durability | None, timeout: Duration | None
+    ) -> Result:
+        return operation.result(await self._write(operation.request.key, operation.request, durability, timeout))
+
+    async def _write(
+        self, key: bytes, request: WriteRequest, durability: Durability | None, timeout: Duration | None
+    ) -> kv_pb2.WriteResponse:
+        request.durability, seconds = self.options.level_of(durability), self.options.timeout_of(timeout)
+        with self._session.link() as link:
+            route = link.cluster.route_of(key, seconds)
+            link.cluster.budget.deposit()
+            return await running_write(link, route, request, monotonic() + seconds).run()
+
+    async def _write_each(
+        self, requests: dict[bytes, kv_pb2.SetRequest] | dict[bytes, kv_pb2.DeleteRequest], timeout: Duration | None
+    ) -> Iterable[kv_pb2.WriteResponse]:
+        seconds = arguments.optional_seconds(timeout)
+        with self._session.link() as link:
+            if not requests:
+                return ()
+            batch = WriteBatch(link, requests, seconds)
+            await batch.run()
+        if batch.failures:
+            raise BatchError(batch.failures)
+        return batch.responses.values()
 
 
-async def change_each(cluster: Cluster, requests: Iterable[Write], timeout: float | None) -> None:
-    """Of different keys. Raises BatchError. `timeout`: see Batch."""
-    by_key = {request.key: request for request in requests}
-
-    async def one(key: bytes, timeout: float) -> None:
-        await change(cluster, by_key[key], timeout)
-
-    batch = _batch(cluster, one, lambda key: len(by_key[key].value or b"") >= LARGE_BYTES, timeout)
-    await batch.run(by_key)
-    if batch.failures:
-        raise BatchError(batch.failures)
-
-
-def _batch(
-    cluster: Cluster,
-    call: Callable[[bytes, float], Awaitable[Result]],
-    is_large: Callable[[bytes], bool],
-    timeout: float | None,
-) -> Batch[Result]:
-    options = cluster.options
-    return Batch(call, is_large, timeout=timeout, key_timeout=options.timeout, most_at_once=options.max_concurrent_keys)
-
-
-def _begin(cluster: Cluster, key: bytes, timeout: float) -> tuple[int, float]:
-    """The key's shard, and the deadline."""
-    if timeout <= 0:
-        raise ShardKVError(StatusCode.DEADLINE_EXCEEDED, f"nothing was sent: the timeout was {timeout:g} s")
-    return cluster.routing.map.shard_of(key), cluster.loop.time() + timeout
+def checked(options: Options | None) -> Options:
+    """The options of a client."""
+    if not isinstance(options, Options | None):
+        raise TypeError(f"options must be of type Options, not {type(options).__name__}")
+    return options or Options()

@@ -1,51 +1,44 @@
-"""What all calls of a client share: routes, connections, call ids, the nodes' health, the budget."""
+"""What a client knows of its cluster: routes, addresses, the nodes' health, the retry budget."""
 
 from __future__ import annotations
 
-import asyncio
 import itertools
-import logging
 import random
-from collections import defaultdict
-from collections.abc import Coroutine
+from collections.abc import Mapping
 
 from . import kv_pb2
-from .call_ids import CallSeries, new_client_number
-from .connection import Answer
-from .connections import NodeConnections
+from .call_ids import CallSeries
 from .errors import ClientClosedError, ShardKVError
-from .frames import Method
 from .health import NodeHealth
 from .identity import ClusterIdentity
 from .options import Options
-from .replica_errors import ReplicaError, decoded
 from .retries import RetryBudget
 from .routing import Route, Routing
-from .shard_map import ShardMap, address_of
+from .shard_map import Address, ShardMap, address_of
 from .status import StatusCode
-from .view_search import ViewSearch
-
-logger = logging.getLogger("shardkv")
+from .streams import LookUp
 
 
 class Cluster:
-    """Shared by the calls of one client, within one event loop."""
+    """All threads of a client share it, without a lock. It holds only hints: if threads race and an older one wins, a
+    server corrects it. What makes a write take effect once belongs to one call at a time.
+    """
 
     def __init__(self, options: Options) -> None:
         self.options = options
-        self.loop = asyncio.get_running_loop()
-        client = new_client_number()  # a forked child makes a Cluster of its own
-        self.series: defaultdict[int, CallSeries] = defaultdict(lambda: CallSeries(client))
-        """By shard."""
         self.identity = ClusterIdentity()
         self.health = NodeHealth()
         self.budget = RetryBudget(options.retry_ratio, options.retry_floor)
-        self.connections = NodeConnections(self.identity.check, options)
-        self._routing: Routing | None = None
-        self._turn = itertools.count(random.randrange(1 << 16))
-        self.views = ViewSearch(self._informants, self._ask_for_view)
-        self._background: set[asyncio.Task[None]] = set()
+        self.spare_series: dict[int, list[CallSeries]] = {}
+        """By shard: series without an open call, for locks."""
+        self.last_change = object()
+        """Another object after each change of a route or an address."""
         self.is_closed = False
+        self._routing: Routing | None = None
+        self._seeds: Mapping[str, Address] = {}
+        self._learned: dict[str, Address] = {}
+        self._look_ups: dict[Address, LookUp] = {}
+        self._turn = itertools.count(random.randrange(1 << 16))
 
     @property
     def has_map(self) -> bool:
@@ -57,13 +50,48 @@ class Cluster:
             raise ClientClosedError("the client is still being opened")
         return self._routing
 
+    def for_child(self) -> Cluster:
+        """For a forked child: the map and the seeds, and nothing that names a call."""
+        child = Cluster(self.options)
+        child.add_seeds(self._seeds)
+        if self._routing:
+            child.follow(self._routing.map, self._routing.epoch)
+        return child
+
+    def add_seeds(self, seeds: Mapping[str, Address]) -> None:
+        """The addresses that the user gave, each under a name. Any node may be behind one."""
+        self._seeds = seeds
+        self.identity.addresses.update(seeds)
+
     def follow(self, shard_map: ShardMap, epoch: int) -> None:
         """The next attempt of every call is routed by this map."""
-        self.connections.follow(shard_map.nodes)
         if self._routing:
             self._routing.follow(shard_map, epoch)
         else:
             self._routing = Routing(shard_map, epoch)
+        self.last_change = object()
+
+    def learn(self, view: kv_pb2.View) -> None:
+        """Takes in a view that a server told, and where its replicas are."""
+        for member in (*view.members, *view.joining):
+            address = address_of(member.address, member.port)
+            if address.host and address.port and self._learned.get(member.node) != address:
+                self._learned[member.node] = address
+                self.last_change = object()
+        if self.routing.learn(view):
+            self.last_change = object()
+
+    def address(self, node: str) -> Address | None:
+        """The shard map's addresses win over those that servers told."""
+        mapped = self._routing.map.nodes.get(node) if self._routing else None
+        return mapped or self._learned.get(node) or self._seeds.get(node)
+
+    def look_up(self, address: Address) -> LookUp:
+        """At most one is under way for each address."""
+        look_up = self._look_ups.get(address)
+        if look_up is None or look_up.outcome is not None:
+            self._look_ups[address] = look_up = LookUp(address)
+        return look_up
 
     def route(self, shard: int) -> Route:
         """Raises if nobody owns the shard."""
@@ -72,71 +100,33 @@ class Cluster:
             raise ShardKVError(StatusCode.UNAVAILABLE, f"shard {shard} has no node in the shard map")
         return route
 
-    def read_order(self, route: Route) -> list[str]:
-        """The members in the order in which a read asks them: in turn, those that lately did not answer last."""
-        first = next(self._turn) % len(route.members)
-        return self.health.order(route.members[first:] + route.members[:first])
+    def route_of(self, key: bytes, timeout: float) -> Route:
+        """For a call that begins. Raises if nobody owns the key's shard, or if the call has no time."""
+        check_timeout(timeout)
+        return self.route(self.routing.map.shard_of(key))
+
+    def read_order(self, nodes: tuple[str, ...]) -> list[str]:
+        """The order in which a read asks the nodes: in turn, those that lately did not answer last."""
+        first = next(self._turn) % len(nodes)
+        return self.health.order(nodes[first:] + nodes[:first])
+
+    def all_nodes(self) -> list[str]:
+        """The map's nodes, then the other seeds: all nodes may have been replaced while a blocking client was idle."""
+        nodes = self.routing.map.nodes
+        return [*nodes, *(name for name, address in self._seeds.items() if address not in nodes.values())]
 
     def others(self, route: Route) -> list[str]:
         """The nodes that do not answer for a shard. In need, each can tell the newest view."""
-        return [node for node in self.routing.map.nodes if node not in route.members]
+        return [node for node in self.all_nodes() if node not in route.members]
 
-    def start(self, node: str, method: Method, payload: bytes, timeout: float) -> Answer:
-        """Sends a request to a node."""
-        return self.connections.start(node, method, payload, timeout)
-
-    def took(self, node: str) -> None:
-        """A node answered a request."""
-        self.health.answered(node)
-
-    def failed(self, node: str, error: ReplicaError) -> None:
-        """Learns from a node's error."""
-        if error.is_silence:
-            self.health.failed(node)
-        if error.view is not None:
-            self.learn(error.view)
-
-    def learn(self, view: kv_pb2.View) -> None:
-        """Takes in a view that a server told, and where its replicas are."""
-        for member in (*view.members, *view.joining):
-            self.connections.learn(member.node, address_of(member.address, member.port))
-        self.routing.learn(view)
-
-    def look_for_view(self, shard: int) -> None:
-        """Until `views.leave`."""
-        if self.views.join(shard):
-            self.in_background(self.views.run(shard))
-
-    async def _ask_for_view(self, node: str, shard: int) -> None:
-        payload = kv_pb2.GetViewRequest(shard=shard).SerializeToString()
-        try:
-            answer = await self.start(node, Method.GET_VIEW, payload, self.options.attempt_timeout)
-            self.learn(decoded(kv_pb2.View, answer))
-        except ReplicaError as error:
-            logger.debug("%s told no view of shard %d: %s", node, shard, error)
-
-    def _informants(self, shard: int) -> list[str]:
+    def informants(self, shard: int) -> list[str]:
         """The nodes to ask for a view: not its primary, for which the calls wait, unless there is no other node."""
         route = self.routing.route(shard)
         members = route.members[1:] if route.has_view else route.members
         nodes = [*members, *self.others(route)] or list(route.members)
         return self.health.well(nodes) or nodes
 
-    def in_background(self, work: Coroutine[None, None, None]) -> None:
-        """Runs on after its call has returned, until the client is closed."""
-        if self.is_closed:
-            work.close()
-            return
-        task = self.loop.create_task(work)
-        self._background.add(task)
-        task.add_done_callback(self._background.discard)
 
-    async def close(self) -> None:
-        """Fails what is under way at once, and waits for what has to end."""
-        self.is_closed = True
-        if self._routing:
-            self._routing.announce()
-        for task in self._background:
-            task.cancel()
-        await asyncio.gather(*self._background, *self.connections.end(), return_exceptions=True)
-        await asyncio.sleep(0)  # so that the sockets are closed
+def check_timeout(timeout: float) -> None:
+    if timeout <= 0:
+        raise ShardKVError(StatusCode.DEADLINE_EXCEEDED, f"nothing was sent: the timeout was {timeout:g} s")

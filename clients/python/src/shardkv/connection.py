@@ -1,244 +1,263 @@
-"""One TCP connection to a node, shared by all callers."""
+"""One connection to a node, with many requests in flight."""
 
 from __future__ import annotations
 
-import asyncio
-import math
+import ssl
 from collections.abc import Callable
-from typing import Any, cast
+from time import monotonic
 
 from google.protobuf.message import DecodeError
 
 from . import kv_pb2, tls_errors
-from .forks import close_copy
-from .frames import ACKNOWLEDGEMENT, PREFACE, Frame, FrameParser, FrameTooLargeError, FrameType, Method
-from .liveness import LOOK_SECONDS, SILENCE_SECONDS, Liveness, Step
-from .outbox import Outbox
+from .cluster import Cluster
+from .frames import ACKNOWLEDGEMENT, HEADER, PREFACE, Frame, FrameParser, FrameTooLargeError, FrameType, Method
+from .liveness import Liveness, Step
+from .loops import Loop
 from .replica_errors import ReplicaError
+from .shard_map import Address
 from .status import Reason, StatusCode
+from .streams import Stream
 
 MAX_UNSENT_BYTES = 256 << 20
 MAX_HELLO_BYTES = 1 << 16
 DEFAULT_MAX_PAYLOAD_BYTES = 1 << 30
 _MAX_TIMEOUT_MS = 2**32 - 1
+_REQUEST, _RESPONSE = int(FrameType.REQUEST), int(FrameType.RESPONSE)
+_NOT_AWAITED = ReplicaError(StatusCode.DEADLINE_EXCEEDED, "no answer in time")
 
 
-class Answer(asyncio.Future[bytes]):
-    """The payload of a response that is to come, or a ReplicaError. To cancel it tells the server that nobody waits."""
+class Waiter:
+    """Waits for a number of answers."""
 
-    has_left = False
-    """The request was sent: from now on it may have been executed."""
+    __slots__ = ("due", "pieces", "wake")
+
+    def __init__(self, due: int = 1) -> None:
+        self.due = due
+        """The answers that are still to come; the wait ends at 0."""
+        self.pieces = 0
+        """Grows while a large answer arrives."""
+        self.wake: Callable[[], object] | None = None
+
+    def end(self) -> None:
+        """Ends the wait now."""
+        self.due = 0
+        if self.wake:
+            self.wake()
 
 
-def ignore_outcome(future: asyncio.Future[Any]) -> None:
-    """Of a future that nobody may be waiting for when it fails."""
-    if not future.cancelled():
-        future.exception()
+class Answer:
+    """A request's payload, and the payload or error that is to come for it."""
+
+    __slots__ = ("connection", "outcome", "request", "request_id", "waiter")
+
+    def __init__(self, request: bytes, waiter: Waiter) -> None:
+        self.request = request
+        self.waiter = waiter
+        self.outcome: bytes | ReplicaError | None = None
+        self.connection: Connection | None = None
+        self.request_id = 0
+
+    @property
+    def has_left(self) -> bool:
+        """The request was sent: from now on it may have been executed."""
+        return self.request_id != 0
+
+    def payload(self) -> bytes:
+        """Of an answer that has ended. Raises ReplicaError."""
+        if isinstance(self.outcome, bytes):
+            return self.outcome
+        assert self.outcome
+        raise self.outcome.with_traceback(None)
+
+    def end(self, outcome: bytes | ReplicaError) -> None:
+        if self.outcome is None:
+            self.outcome, waiter = outcome, self.waiter
+            waiter.due -= 1
+            if waiter.due <= 0 and waiter.wake:
+                waiter.wake()
+
+    def cancel(self) -> None:
+        """Tells the server that nobody waits, unless the answer has come."""
+        if self.outcome is None:
+            self.outcome = _NOT_AWAITED
+            if self.connection:
+                self.connection.cancel(self.request_id)
 
 
-class Connection(asyncio.Protocol):
+class Connection:
     """Requests leave after HELLO only, so that a node which says none has certainly executed nothing.
 
-    `hello` is the server's first frame, or why there was none. `ended` is called when no more calls are to be given to
-    this connection, which may still owe answers then, and again when it is closed. A `token` is shown before any call.
+    `changed` is called after HELLO, when the connection takes no more requests, and when it is closed.
     """
 
-    def __init__(self, node: str, ended: Callable[[Connection], None], token: str | None = None) -> None:
-        self.node = node
-        self._token = token
-        self._ended = ended
-        self._loop = asyncio.get_running_loop()
-        self.hello: asyncio.Future[kv_pb2.Hello] = self._loop.create_future()
-        self.hello.add_done_callback(ignore_outcome)
+    def __init__(
+        self, loop: Loop, cluster: Cluster, node: str, address: Address, changed: Callable[[Connection], None]
+    ) -> None:
+        self.node, self.address = node, address
+        self.is_greeted = self.is_closed = False
+        self.end: ReplicaError | None = None
+        """Why it takes no more requests."""
+        self._cluster = cluster
+        self._changed = changed
         self._parser = FrameParser(MAX_HELLO_BYTES)
-        self._transport: asyncio.Transport | None = None
-        self._outbox: Outbox | None = None
-        self._calls: dict[int, tuple[Answer, asyncio.TimerHandle]] = {}
+        self._unsent: list[tuple[Method, list[Answer], float]] = []
+        """The requests that wait for HELLO, with their deadlines."""
+        self._calls: dict[int, Answer] = {}
         self._last_id = 0
-        self._liveness = Liveness(self._loop.time())
-        self._look_timer: asyncio.TimerHandle | None = None
-        self._end: ReplicaError | None = None
-        self._is_closed = False
+        self._liveness = Liveness(monotonic())
         self._max_payload_bytes = DEFAULT_MAX_PAYLOAD_BYTES
+        self._hello_timer = loop.call_later(cluster.options.connect_timeout, lambda: self._lost(TimeoutError()))
+        self._stream = Stream(loop, cluster.look_up(address), address.host, cluster.options, self._read, self._lost)
+        self._stream.write(PREFACE)
 
     @property
-    def is_usable(self) -> bool:
-        return self._end is None and self.hello.done() and not self.hello.exception()
+    def is_suspect(self) -> bool:
+        """The node is late with the answer to a probe."""
+        return self._liveness.is_suspect
 
     @property
-    def is_closed(self) -> bool:
-        return self._is_closed
+    def is_awaited(self) -> bool:
+        """A request waits for HELLO."""
+        return any(answer.outcome is None for _, answers, _ in self._unsent for answer in answers)
 
-    def call(self, answer: Answer, method: Method, payload: bytes, timeout: float) -> None:
-        """Sends a request."""
-        error = self._reason_not_to_send(payload)
-        if error:
-            answer.set_exception(error)
+    def send(self, method: Method, answers: list[Answer], timeout: float) -> None:
+        """Sends the request of each answer. The server is told the timeout; the caller has to keep it."""
+        if not self.is_greeted:
+            self._unsent.append((method, answers, monotonic() + timeout))
             return
-        request_id = self._free_id()
-        timeout_ms = min(max(1, math.ceil(timeout * 1000)), _MAX_TIMEOUT_MS)
-        self._write(Frame(FrameType.REQUEST, 0, method, request_id, timeout_ms, payload).encode())
-        self._liveness.sent(self._loop.time())
-        self._calls[request_id] = answer, self._loop.call_later(timeout, self._expire, request_id)
-        answer.has_left = True
-        answer.add_done_callback(lambda answer: self._cancelled(request_id) if answer.cancelled() else None)
+        if self._stream.unsent_bytes > MAX_UNSENT_BYTES:
+            message = f"more than {MAX_UNSENT_BYTES} bytes wait to be sent"
+            for answer in answers:
+                answer.end(ReplicaError(StatusCode.RESOURCE_EXHAUSTED, message, Reason.OVERLOADED))
+            return
+        timeout_ms = min(max(1, int(timeout * 1000)), _MAX_TIMEOUT_MS)
+        calls, request_id, frames = self._calls, self._last_id, []
+        for answer in answers:
+            request = answer.request
+            if len(request) > self._max_payload_bytes:
+                message = f"a request of {len(request)} bytes; the node takes at most {self._max_payload_bytes}"
+                answer.end(ReplicaError(StatusCode.RESOURCE_EXHAUSTED, message, Reason.TOO_LARGE))
+                continue
+            request_id = request_id % 0xFFFFFFFF + 1
+            while request_id in calls:
+                request_id = request_id % 0xFFFFFFFF + 1
+            calls[request_id] = answer
+            answer.connection, answer.request_id = self, request_id
+            frames.append(HEADER.pack(len(request), _REQUEST, 0, method, request_id, timeout_ms) + request)
+        self._last_id = request_id
+        self._stream.write(b"".join(frames))
+        self._liveness.sent(monotonic())
+
+    def cancel(self, request_id: int) -> None:
+        if self._calls.pop(request_id, None):
+            self._stream.write(Frame(FrameType.CANCEL, request_id=request_id).encode())
+            self._close_if_done()
+
+    def look(self, now: float) -> Step:
+        """Probes a silent node, and ends a connection that died without a word."""
+        if not self.is_greeted:
+            return Step.NOTHING
+        step = self._liveness.look(now, self._stream.sent_bytes, self._stream.unsent_bytes > 0)
+        if step is Step.GIVE_UP:
+            self.close(ReplicaError(StatusCode.UNAVAILABLE, "the node was silent, and did not answer a PING"))
+        elif step is Step.PROBE:
+            self._stream.write(Frame(FrameType.PING).encode())
+        return step
 
     def drain(self, error: ReplicaError) -> None:
-        """Takes no more calls; closes when those that were sent are answered."""
-        if self._end is None:
-            self._end = error
-            self._ended(self)
+        """Takes no more requests; closes when those that were sent are answered."""
+        if self.end is None:
+            self.end = error
+            self._changed(self)
         self._close_if_done()
 
     def close(self, error: ReplicaError) -> None:
         """Fails what is under way."""
-        if self._transport:
-            self._transport.abort()
-        self._fail(error)
+        if self.is_closed:
+            return
+        self.is_closed, self.end = True, self.end or error
+        self._hello_timer.cancel()
+        self._stream.close()
+        self._changed(self)
+        unsent, calls, self._unsent, self._calls = self._unsent, self._calls, [], {}
+        for _, answers, _ in unsent:
+            for answer in answers:
+                answer.end(error)
+        message = f"{error.message}; the request may or may not have been executed"
+        for answer in calls.values():
+            answer.end(ReplicaError(error.code, message, Reason.INDETERMINATE))
 
     def leave_to_parent(self) -> None:
         """In a forked child: closes its copy of the socket."""
-        if self._transport and not self._transport.is_closing():
-            close_copy(self._transport.get_extra_info("socket").fileno())
+        self._stream.leave_to_parent()
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)  # uvloop's is none by its type
-        self._outbox = Outbox(self._transport)
-        self._write(PREFACE)
-        self._look_timer = self._loop.call_later(LOOK_SECONDS, self._look)
-
-    def data_received(self, data: bytes) -> None:
+    def _read(self, data: bytes) -> None:
         try:
-            self._parser.feed(data)
-            while frame := self._parser.next():
-                self._received(frame)
+            frames = self._parser.feed(data)
         except FrameTooLargeError as error:
             self.close(ReplicaError(StatusCode.UNAVAILABLE, str(error)))
-        self._liveness.heard(self._loop.time(), bool(self._calls))
-
-    def pause_writing(self) -> None:
-        assert self._outbox
-        self._outbox.pause()
-
-    def resume_writing(self) -> None:
-        assert self._outbox
-        self._outbox.resume()
-
-    def connection_lost(self, error: Exception | None) -> None:
-        cause = tls_errors.describe(error) if error else "closed by the node"
-        self._fail(ReplicaError(StatusCode.UNAVAILABLE, f"the connection was lost: {cause}"))
+            return
+        for frame in frames:
+            kind, _, code, request_id, _, payload = frame
+            if kind != _RESPONSE:
+                self._received(Frame(*frame))
+            elif answer := self._calls.pop(request_id, None):
+                answer.end(ReplicaError.from_frame(Frame(*frame)) if code else payload)
+        if self._parser.arriving_id in self._calls:
+            self._calls[self._parser.arriving_id].waiter.pieces += 1
+        self._liveness.heard(monotonic(), bool(self._calls))
+        if self.end:
+            self._close_if_done()
 
     def _received(self, frame: Frame) -> None:
-        if frame.type == FrameType.RESPONSE:
-            self._answered(frame)
-        elif frame.type == FrameType.HELLO:
+        if frame.type == FrameType.HELLO and not self.is_greeted and not self.is_closed:
             self._greeted(frame.payload)
         elif frame.type == FrameType.PING and not frame.flags & ACKNOWLEDGEMENT:
-            self._write(Frame(FrameType.PING, ACKNOWLEDGEMENT, request_id=frame.request_id).encode())
+            self._stream.write(Frame(FrameType.PING, ACKNOWLEDGEMENT, request_id=frame.request_id).encode())
         elif frame.type == FrameType.GOAWAY:
             cause = ReplicaError.from_frame(frame)
             message = f"the node ends the connection: {cause.message}"
-            if not self.hello.done():
-                self.hello.set_exception(ReplicaError(cause.code, message, cause.reason))
+            if not self.is_greeted:
+                self.close(self._no_hello(message, cause.reason))
             self.drain(ReplicaError(StatusCode.UNAVAILABLE, message, Reason.DRAINING))
 
     def _greeted(self, payload: bytes) -> None:
-        if self.hello.done():
-            return
         try:
             hello = kv_pb2.Hello.FromString(payload)
-        except DecodeError:
-            self.close(ReplicaError(StatusCode.UNAVAILABLE, "no valid HELLO"))
+            self._cluster.identity.check(self.node, hello)
+        except (DecodeError, ReplicaError) as error:
+            self.close(error if isinstance(error, ReplicaError) else self._no_hello("it is not valid"))
             return
-        if hello.max_payload_bytes:
-            self._max_payload_bytes = hello.max_payload_bytes
-        self._parser.max_payload_bytes = self._max_payload_bytes
-        if self._token:
+        self.is_greeted = True
+        self._hello_timer.cancel()
+        self._parser.max_payload_bytes = self._max_payload_bytes = hello.max_payload_bytes or self._max_payload_bytes
+        self._changed(self)
+        if token := self._cluster.options.token:
             # If the node does not know it, the answers to the calls behind it say so.
-            proof = kv_pb2.AuthenticateRequest(token=self._token).SerializeToString()
-            self._write(Frame(FrameType.REQUEST, 0, Method.AUTHENTICATE, self._free_id(), 0, proof).encode())
-        self.hello.set_result(hello)
+            proof = kv_pb2.AuthenticateRequest(token=token).SerializeToString()
+            self.send(Method.AUTHENTICATE, [Answer(proof, Waiter())], self._cluster.options.timeout)
+        unsent, self._unsent = self._unsent, []
+        for method, answers, deadline in unsent:
+            self.send(method, [answer for answer in answers if answer.outcome is None], deadline - monotonic())
 
-    def _answered(self, frame: Frame) -> None:
-        answer, timer = self._calls.pop(frame.request_id, (None, None))
-        if timer:
-            timer.cancel()
-        if answer and not answer.done():
-            if frame.code == StatusCode.OK:
-                answer.set_result(frame.payload)
-            else:
-                answer.set_exception(ReplicaError.from_frame(frame))
-        self._close_if_done()
+    def _lost(self, cause: OSError | None) -> None:
+        why = tls_errors.describe(cause) if cause else "closed by the node"
+        if self.is_greeted:
+            error = ReplicaError(StatusCode.UNAVAILABLE, f"the connection was lost: {why}")
+        elif isinstance(cause, TimeoutError):
+            error = ReplicaError(StatusCode.UNAVAILABLE, f"no connection to {self.address} in time")
+        elif isinstance(cause, ssl.SSLError):
+            error = ReplicaError(StatusCode.UNAVAILABLE, f"no TLS with {self.address}: {why}", Reason.STRANGER)
+        elif self._stream.sent_bytes:
+            error = self._no_hello(f"the connection was lost: {why}")
+        else:
+            reason = Reason.REFUSED if isinstance(cause, ConnectionRefusedError) else Reason.NONE
+            error = ReplicaError(StatusCode.UNAVAILABLE, f"cannot connect to {self.address}: {why}", reason)
+        self.close(error)
 
-    def _expire(self, request_id: int) -> None:
-        answer, _ = self._calls.pop(request_id, (None, None))
-        if answer and not answer.done():
-            answer.set_exception(ReplicaError(StatusCode.DEADLINE_EXCEEDED, "no answer in time", Reason.INDETERMINATE))
-        self._close_if_done()
-
-    def _look(self) -> None:
-        """Ends a connection that died without a word, whatever became of the calls that met it."""
-        assert self._outbox
-        now = self._loop.time()
-        step = self._liveness.look(now, self._outbox.sent_bytes, self._outbox.unsent_bytes > 0)
-        if step is Step.GIVE_UP:
-            self.close(ReplicaError(StatusCode.UNAVAILABLE, f"the node was silent for {SILENCE_SECONDS:g} s"))
-            return
-        if step is Step.PROBE:
-            self._write(Frame(FrameType.PING).encode())
-            self._liveness.sent(now)
-        self._look_timer = self._loop.call_later(LOOK_SECONDS, self._look)
-
-    def _cancelled(self, request_id: int) -> None:
-        answer, timer = self._calls.pop(request_id, (None, None))
-        if answer and timer:
-            timer.cancel()
-            self._write(Frame(FrameType.CANCEL, request_id=request_id).encode())
-            self._close_if_done()
-
-    def _fail(self, error: ReplicaError) -> None:
-        if not self.hello.done():
-            self.hello.set_exception(error)
-        self._end = self._end or error
-        self._is_closed = True
-        if self._look_timer:
-            self._look_timer.cancel()
-        if self._outbox:
-            self._outbox.clear()
-        self._ended(self)
-        calls, self._calls = self._calls, {}
-        for answer, timer in calls.values():
-            timer.cancel()
-            if not answer.done():
-                answer.set_exception(
-                    ReplicaError(
-                        error.code,
-                        f"{error.message}; the request may or may not have been executed",
-                        Reason.INDETERMINATE,
-                    )
-                )
+    def _no_hello(self, why: str, reason: Reason = Reason.NONE) -> ReplicaError:
+        return ReplicaError(StatusCode.UNAVAILABLE, f"no HELLO from {self.address}: {why}", reason)
 
     def _close_if_done(self) -> None:
-        if self._end and not self._calls and self._transport:
-            self._transport.close()
-
-    def _reason_not_to_send(self, payload: bytes) -> ReplicaError | None:
-        if not self.is_usable or self._outbox is None:
-            return self._end or ReplicaError(StatusCode.UNAVAILABLE, "not connected")
-        if len(payload) > self._max_payload_bytes:
-            message = f"a request of {len(payload)} bytes; the node takes at most {self._max_payload_bytes}"
-            return ReplicaError(StatusCode.RESOURCE_EXHAUSTED, message, Reason.TOO_LARGE)
-        if self._outbox.unsent_bytes > MAX_UNSENT_BYTES:
-            message = f"more than {MAX_UNSENT_BYTES} bytes wait to be sent"
-            return ReplicaError(StatusCode.RESOURCE_EXHAUSTED, message, Reason.OVERLOADED)
-        return None
-
-    def _free_id(self) -> int:
-        while True:
-            self._last_id = self._last_id + 1 & 0xFFFFFFFF
-            if self._last_id not in self._calls:
-                return self._last_id
-
-    def _write(self, data: bytes) -> None:
-        if self._outbox:
-            self._outbox.add(data)
+        if self.end and not self._calls:
+            self.close(self.end)

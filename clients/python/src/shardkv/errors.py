@@ -8,6 +8,14 @@ from typing import Any
 from .replica_errors import ReplicaFailure
 from .status import Reason, StatusCode
 
+_PASSING = (
+    StatusCode.UNAVAILABLE,
+    StatusCode.DEADLINE_EXCEEDED,
+    StatusCode.UNKNOWN,
+    StatusCode.NOT_FOUND,
+    StatusCode.ABORTED,
+)
+
 
 class ShardKVError(Exception):
     """A call failed. `replica_failures` tells each replica's own story."""
@@ -28,6 +36,11 @@ class ShardKVError(Exception):
         self.message = message
         self.reason = reason
         self.replica_failures = tuple(replica_failures)
+
+    @property
+    def may_pass(self) -> bool:
+        """The trouble is that of a node or the network, so the same call may succeed later."""
+        return self.code in _PASSING or self.reason is Reason.OVERLOADED
 
     def __str__(self) -> str:
         return f"{self.code.name}: {self.message}"
@@ -80,6 +93,41 @@ class RetryBudgetExhaustedError(ShardKVError):
 
 class _UnrepeatedWriteError(IndeterminateWriteError, RetryBudgetExhaustedError):
     """Both: the budget forbade to ask a replica again, and another one may have the write."""
+
+
+class LimitError(ShardKVError):
+    """An increment would have passed its limit, so the counter stays as it is."""
+
+    def __init__(self, counter: int, limit: int, ttl: float | None) -> None:
+        super().__init__(StatusCode.RESOURCE_EXHAUSTED, f"the counter stays at {counter} (limit {limit})")
+        self.counter = counter
+        self.ttl = ttl
+        """Seconds until the counter expires; None = never."""
+
+
+class LockTimeoutError(ShardKVError):
+    """Another owner held the lock until the wait was over."""
+
+    def __init__(self, key: bytes, owner: bytes, wait: float) -> None:
+        super().__init__(StatusCode.DEADLINE_EXCEEDED, f"the lock {key!r} is held by {owner!r} after {wait:g} s")
+        self.owner = owner
+
+
+class LockLostError(ShardKVError):
+    """A lock expired or was removed while it was held. Another owner may have had it meanwhile."""
+
+    def __init__(self, key: bytes) -> None:
+        super().__init__(StatusCode.ABORTED, f"the lock {key!r} was lost: another owner may have had it meanwhile")
+
+
+class BeginAgainError(ShardKVError):
+    """A watch cannot know what was deleted since its last change. Forget what you know of its keys.
+
+    If you go on iterating, the watch reports the values that are there, and then their changes.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(StatusCode.OUT_OF_RANGE, "the watch may have missed deletes: forget its keys, and iterate on")
 
 
 class ShardMapError(ShardKVError):

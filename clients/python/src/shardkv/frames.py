@@ -10,7 +10,8 @@ PREFACE = b"ShardKV\x02"
 HEADER_BYTES = 16
 ACKNOWLEDGEMENT = 1
 """The flag of a PING that answers one."""
-_HEADER = struct.Struct("<IBBHII")
+HEADER = struct.Struct("<IBBHII")
+"""The payload's length, then the fields of `Frame`."""
 
 
 class FrameType(enum.IntEnum):
@@ -36,6 +37,12 @@ class Method(enum.IntEnum):
     GET_VIEW = 0x0006
     AUTHENTICATE = 0x0008
     REPLICATE_SET = 0x0009
+    INCREMENT = 0x000B
+    TOUCH = 0x000C
+    TRANSACT = 0x000D
+    LOCK = 0x000E
+    SCAN = 0x000F
+    WATCH = 0x0010
 
 
 class Frame(NamedTuple):
@@ -58,7 +65,7 @@ class Frame(NamedTuple):
 
     def encode(self) -> bytes:
         """Header and payload."""
-        header = _HEADER.pack(len(self.payload), self.type, self.flags, self.code, self.request_id, self.auxiliary)
+        header = HEADER.pack(len(self.payload), self.type, self.flags, self.code, self.request_id, self.auxiliary)
         return header + self.payload
 
 
@@ -71,27 +78,32 @@ class FrameParser:
 
     def __init__(self, max_payload_bytes: int) -> None:
         self.max_payload_bytes = max_payload_bytes
-        self._buffer = bytearray()
-        self._start = 0
+        self.arriving_id = 0
+        """The request id of the frame whose payload is incomplete; 0 = there is none."""
+        self._pieces: list[bytes] = []
+        self._missing_bytes = 0
 
-    def feed(self, data: bytes) -> None:
-        """Takes more bytes of the stream."""
-        if self._start:
-            del self._buffer[: self._start]
-            self._start = 0
-        self._buffer += data
-
-    def next(self) -> Frame | None:
-        """The next whole frame; None = more bytes are needed."""
-        if len(self._buffer) - self._start < HEADER_BYTES:
-            return None
-        length, kind, flags, code, request_id, auxiliary = _HEADER.unpack_from(self._buffer, self._start)
-        if length > self.max_payload_bytes:
-            raise FrameTooLargeError(f"a frame of {length} bytes; at most {self.max_payload_bytes} are read")
-        start = self._start + HEADER_BYTES
-        if len(self._buffer) - start < length:
-            return None
-        self._start = start + length
-        with memoryview(self._buffer) as view:
-            payload = bytes(view[start : self._start])
-        return Frame(kind, flags, code, request_id, auxiliary, payload)
+    def feed(self, data: bytes) -> list[tuple[int, int, int, int, int, bytes]]:
+        """Takes more bytes. Returns the fields of each frame that is whole now, since a `Frame` costs more to make."""
+        if self._pieces:
+            self._pieces.append(data)
+            self._missing_bytes -= len(data)
+            if self._missing_bytes > 0:
+                return []
+            data = b"".join(self._pieces)
+            self._pieces, self._missing_bytes, self.arriving_id = [], 0, 0
+        frames = []
+        start, size = 0, len(data)
+        while size - start >= HEADER_BYTES:
+            length, kind, flags, code, request_id, auxiliary = HEADER.unpack_from(data, start)
+            if length > self.max_payload_bytes:
+                raise FrameTooLargeError(f"a frame of {length} bytes; at most {self.max_payload_bytes} are read")
+            end = start + HEADER_BYTES + length
+            if end > size:
+                self._missing_bytes, self.arriving_id = end - size, request_id
+                break
+            frames.append((kind, flags, code, request_id, auxiliary, data[start + HEADER_BYTES : end]))
+            start = end
+        if start < size:
+            self._pieces = [data[start:]]
+        return frames

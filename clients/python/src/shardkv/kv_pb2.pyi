@@ -37,6 +37,18 @@ class CallId(_message.Message):
     number: int
     def __init__(self, client: _Optional[int] = ..., number: _Optional[int] = ..., first_open: _Optional[int] = ..., began_ms: _Optional[int] = ...) -> None: ...
 
+class Condition(_message.Message):
+    __slots__ = ["absent", "present", "value", "version"]
+    ABSENT_FIELD_NUMBER: _ClassVar[int]
+    PRESENT_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    absent: bool
+    present: bool
+    value: bytes
+    version: int
+    def __init__(self, absent: bool = ..., present: bool = ..., version: _Optional[int] = ..., value: _Optional[bytes] = ...) -> None: ...
+
 class ConnectionUsage(_message.Message):
     __slots__ = ["bytes", "count", "ended_for_memory", "limit", "limit_bytes", "reserved", "turned_away"]
     BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -56,26 +68,32 @@ class ConnectionUsage(_message.Message):
     def __init__(self, count: _Optional[int] = ..., limit: _Optional[int] = ..., reserved: _Optional[int] = ..., bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., ended_for_memory: _Optional[int] = ..., turned_away: _Optional[int] = ...) -> None: ...
 
 class DeleteRequest(_message.Message):
-    __slots__ = ["call", "durability", "if_version", "key", "view"]
+    __slots__ = ["call", "condition", "durability", "key", "view", "with_old_value"]
     CALL_FIELD_NUMBER: _ClassVar[int]
+    CONDITION_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
-    IF_VERSION_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
+    WITH_OLD_VALUE_FIELD_NUMBER: _ClassVar[int]
     call: CallId
+    condition: Condition
     durability: Durability
-    if_version: int
     key: bytes
     view: int
-    def __init__(self, key: _Optional[bytes] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., if_version: _Optional[int] = ...) -> None: ...
+    with_old_value: bool
+    def __init__(self, key: _Optional[bytes] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ..., with_old_value: bool = ...) -> None: ...
 
 class DeleteResponse(_message.Message):
-    __slots__ = ["condition_failed", "version"]
+    __slots__ = ["condition_failed", "value", "version", "was_found"]
     CONDITION_FAILED_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    WAS_FOUND_FIELD_NUMBER: _ClassVar[int]
     condition_failed: bool
+    value: bytes
     version: int
-    def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ...) -> None: ...
+    was_found: bool
+    def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ..., was_found: bool = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class Error(_message.Message):
     __slots__ = ["call_floor_ms", "message", "server_time_ms", "view"]
@@ -302,6 +320,24 @@ class Hello(_message.Message):
     server_version: str
     def __init__(self, server_time_ms: _Optional[int] = ..., protocol_version: _Optional[int] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., max_payload_bytes: _Optional[int] = ..., node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., cluster: _Optional[str] = ..., process: _Optional[int] = ..., challenge: _Optional[bytes] = ..., registry: _Optional[int] = ..., registry_revision: _Optional[int] = ...) -> None: ...
 
+class IncrementRequest(_message.Message):
+    __slots__ = ["amount", "call", "durability", "key", "limit", "ttl_ms", "view"]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    CALL_FIELD_NUMBER: _ClassVar[int]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    VIEW_FIELD_NUMBER: _ClassVar[int]
+    amount: int
+    call: CallId
+    durability: Durability
+    key: bytes
+    limit: int
+    ttl_ms: int
+    view: int
+    def __init__(self, key: _Optional[bytes] = ..., amount: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., limit: _Optional[int] = ...) -> None: ...
+
 class IntroduceRequest(_message.Message):
     __slots__ = ["challenge", "cluster", "node", "process", "proof"]
     CHALLENGE_FIELD_NUMBER: _ClassVar[int]
@@ -321,6 +357,26 @@ class IntroduceResponse(_message.Message):
     PROOF_FIELD_NUMBER: _ClassVar[int]
     proof: bytes
     def __init__(self, proof: _Optional[bytes] = ...) -> None: ...
+
+class LockRequest(_message.Message):
+    __slots__ = ["call", "durability", "key", "owner", "ticket", "ttl_ms", "view", "wait_ms"]
+    CALL_FIELD_NUMBER: _ClassVar[int]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    TICKET_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    VIEW_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    call: CallId
+    durability: Durability
+    key: bytes
+    owner: bytes
+    ticket: int
+    ttl_ms: int
+    view: int
+    wait_ms: int
+    def __init__(self, key: _Optional[bytes] = ..., owner: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., wait_ms: _Optional[int] = ..., ticket: _Optional[int] = ...) -> None: ...
 
 class Member(_message.Message):
     __slots__ = ["address", "incarnation", "node", "port"]
@@ -380,35 +436,76 @@ class ReplicateSetResponse(_message.Message):
     taken: bool
     def __init__(self, taken: bool = ...) -> None: ...
 
+class ScanRequest(_message.Message):
+    __slots__ = ["keys_only", "max_page_bytes", "page_token", "prefix"]
+    KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    MAX_PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    keys_only: bool
+    max_page_bytes: int
+    page_token: bytes
+    prefix: bytes
+    def __init__(self, prefix: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., keys_only: bool = ..., max_page_bytes: _Optional[int] = ...) -> None: ...
+
+class ScanResponse(_message.Message):
+    __slots__ = ["items", "next_page_token", "next_shard"]
+    class Item(_message.Message):
+        __slots__ = ["key", "ttl_ms_remaining", "value", "value_bytes", "version"]
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        TTL_MS_REMAINING_FIELD_NUMBER: _ClassVar[int]
+        VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        VERSION_FIELD_NUMBER: _ClassVar[int]
+        key: bytes
+        ttl_ms_remaining: int
+        value: bytes
+        value_bytes: int
+        version: int
+        def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms_remaining: _Optional[int] = ..., version: _Optional[int] = ..., value_bytes: _Optional[int] = ...) -> None: ...
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    NEXT_SHARD_FIELD_NUMBER: _ClassVar[int]
+    items: _containers.RepeatedCompositeFieldContainer[ScanResponse.Item]
+    next_page_token: bytes
+    next_shard: int
+    def __init__(self, items: _Optional[_Iterable[_Union[ScanResponse.Item, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., next_shard: _Optional[int] = ...) -> None: ...
+
 class SetRequest(_message.Message):
-    __slots__ = ["call", "durability", "if_absent", "if_version", "key", "ttl_ms", "value", "view", "with_version"]
+    __slots__ = ["call", "condition", "durability", "keep_ttl", "key", "ttl_ms", "value", "view", "with_old_value", "with_version"]
     CALL_FIELD_NUMBER: _ClassVar[int]
+    CONDITION_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
-    IF_ABSENT_FIELD_NUMBER: _ClassVar[int]
-    IF_VERSION_FIELD_NUMBER: _ClassVar[int]
+    KEEP_TTL_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
+    WITH_OLD_VALUE_FIELD_NUMBER: _ClassVar[int]
     WITH_VERSION_FIELD_NUMBER: _ClassVar[int]
     call: CallId
+    condition: Condition
     durability: Durability
-    if_absent: bool
-    if_version: int
+    keep_ttl: bool
     key: bytes
     ttl_ms: int
     value: bytes
     view: int
+    with_old_value: bool
     with_version: bool
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., if_version: _Optional[int] = ..., if_absent: bool = ..., with_version: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ..., with_version: bool = ..., with_old_value: bool = ..., keep_ttl: bool = ...) -> None: ...
 
 class SetResponse(_message.Message):
-    __slots__ = ["condition_failed", "version"]
+    __slots__ = ["condition_failed", "value", "version", "was_found"]
     CONDITION_FAILED_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    WAS_FOUND_FIELD_NUMBER: _ClassVar[int]
     condition_failed: bool
+    value: bytes
     version: int
-    def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ...) -> None: ...
+    was_found: bool
+    def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ..., was_found: bool = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class ShardCopy(_message.Message):
     __slots__ = ["buckets", "part", "since", "view"]
@@ -478,6 +575,60 @@ class StoreResponse(_message.Message):
     positions: bytes
     def __init__(self, positions: _Optional[bytes] = ...) -> None: ...
 
+class TouchRequest(_message.Message):
+    __slots__ = ["call", "condition", "durability", "key", "ttl_ms", "view", "with_value"]
+    CALL_FIELD_NUMBER: _ClassVar[int]
+    CONDITION_FIELD_NUMBER: _ClassVar[int]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    VIEW_FIELD_NUMBER: _ClassVar[int]
+    WITH_VALUE_FIELD_NUMBER: _ClassVar[int]
+    call: CallId
+    condition: Condition
+    durability: Durability
+    key: bytes
+    ttl_ms: int
+    view: int
+    with_value: bool
+    def __init__(self, key: _Optional[bytes] = ..., with_value: bool = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ...) -> None: ...
+
+class TransactRequest(_message.Message):
+    __slots__ = ["call", "checks", "durability", "otherwise", "then", "view"]
+    class Check(_message.Message):
+        __slots__ = ["condition", "key"]
+        CONDITION_FIELD_NUMBER: _ClassVar[int]
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        condition: Condition
+        key: bytes
+        def __init__(self, key: _Optional[bytes] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ...) -> None: ...
+    class Operation(_message.Message):
+        __slots__ = ["delete", "get", "increment", "set", "touch"]
+        DELETE_FIELD_NUMBER: _ClassVar[int]
+        GET_FIELD_NUMBER: _ClassVar[int]
+        INCREMENT_FIELD_NUMBER: _ClassVar[int]
+        SET_FIELD_NUMBER: _ClassVar[int]
+        TOUCH_FIELD_NUMBER: _ClassVar[int]
+        delete: DeleteRequest
+        get: GetRequest
+        increment: IncrementRequest
+        set: SetRequest
+        touch: TouchRequest
+        def __init__(self, get: _Optional[_Union[GetRequest, _Mapping]] = ..., set: _Optional[_Union[SetRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteRequest, _Mapping]] = ..., increment: _Optional[_Union[IncrementRequest, _Mapping]] = ..., touch: _Optional[_Union[TouchRequest, _Mapping]] = ...) -> None: ...
+    CALL_FIELD_NUMBER: _ClassVar[int]
+    CHECKS_FIELD_NUMBER: _ClassVar[int]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    OTHERWISE_FIELD_NUMBER: _ClassVar[int]
+    THEN_FIELD_NUMBER: _ClassVar[int]
+    VIEW_FIELD_NUMBER: _ClassVar[int]
+    call: CallId
+    checks: _containers.RepeatedCompositeFieldContainer[TransactRequest.Check]
+    durability: Durability
+    otherwise: _containers.RepeatedCompositeFieldContainer[TransactRequest.Operation]
+    then: _containers.RepeatedCompositeFieldContainer[TransactRequest.Operation]
+    view: int
+    def __init__(self, checks: _Optional[_Iterable[_Union[TransactRequest.Check, _Mapping]]] = ..., then: _Optional[_Iterable[_Union[TransactRequest.Operation, _Mapping]]] = ..., otherwise: _Optional[_Iterable[_Union[TransactRequest.Operation, _Mapping]]] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ...) -> None: ...
+
 class View(_message.Message):
     __slots__ = ["epoch", "joining", "members", "shard"]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -489,6 +640,65 @@ class View(_message.Message):
     members: _containers.RepeatedCompositeFieldContainer[Member]
     shard: int
     def __init__(self, shard: _Optional[int] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., joining: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
+
+class WatchRequest(_message.Message):
+    __slots__ = ["after", "cursor", "is_prefix", "key", "wait_ms", "with_existing"]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    IS_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    WITH_EXISTING_FIELD_NUMBER: _ClassVar[int]
+    after: int
+    cursor: bytes
+    is_prefix: bool
+    key: bytes
+    wait_ms: int
+    with_existing: bool
+    def __init__(self, key: _Optional[bytes] = ..., is_prefix: bool = ..., cursor: _Optional[bytes] = ..., after: _Optional[int] = ..., with_existing: bool = ..., wait_ms: _Optional[int] = ...) -> None: ...
+
+class WatchResponse(_message.Message):
+    __slots__ = ["begin_again", "changes", "cursor"]
+    class Change(_message.Message):
+        __slots__ = ["deleted", "key", "ttl_ms_remaining", "value", "version"]
+        DELETED_FIELD_NUMBER: _ClassVar[int]
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        TTL_MS_REMAINING_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        VERSION_FIELD_NUMBER: _ClassVar[int]
+        deleted: bool
+        key: bytes
+        ttl_ms_remaining: int
+        value: bytes
+        version: int
+        def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms_remaining: _Optional[int] = ..., version: _Optional[int] = ..., deleted: bool = ...) -> None: ...
+    BEGIN_AGAIN_FIELD_NUMBER: _ClassVar[int]
+    CHANGES_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    begin_again: bool
+    changes: _containers.RepeatedCompositeFieldContainer[WatchResponse.Change]
+    cursor: bytes
+    def __init__(self, changes: _Optional[_Iterable[_Union[WatchResponse.Change, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., begin_again: bool = ...) -> None: ...
+
+class WriteResponse(_message.Message):
+    __slots__ = ["condition_failed", "counter", "results", "ticket", "ttl_ms_remaining", "value", "version", "was_found"]
+    CONDITION_FAILED_FIELD_NUMBER: _ClassVar[int]
+    COUNTER_FIELD_NUMBER: _ClassVar[int]
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    TICKET_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_REMAINING_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    WAS_FOUND_FIELD_NUMBER: _ClassVar[int]
+    condition_failed: bool
+    counter: int
+    results: _containers.RepeatedCompositeFieldContainer[WriteResponse]
+    ticket: int
+    ttl_ms_remaining: int
+    value: bytes
+    version: int
+    was_found: bool
+    def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ..., was_found: bool = ..., value: _Optional[bytes] = ..., counter: _Optional[int] = ..., ttl_ms_remaining: _Optional[int] = ..., results: _Optional[_Iterable[_Union[WriteResponse, _Mapping]]] = ..., ticket: _Optional[int] = ...) -> None: ...
 
 class Durability(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []

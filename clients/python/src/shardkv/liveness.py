@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import enum
 
-LOOK_SECONDS = 0.5
-"""How often `look` is to be called."""
+LOOK_SECONDS = 0.2
+"""How often `look` is called while the loop runs."""
 PROBE_AFTER_SECONDS = 1.0
 """Of silence while an answer is due."""
-SILENCE_SECONDS = 3.0
-"""Of silence while an answer is due, the one to the probe too: the connection is dead."""
+SILENCE_SECONDS = 2.0
+"""Of silence after the probe: the connection is dead."""
 IDLE_SECONDS = 30.0
-"""An idle connection is probed as often, so that its next call does not find it dead, and firewalls keep it."""
+"""An idle connection is probed as often, so that its next call does not find it dead."""
+SUSPECT_AT_LOOK, GIVE_UP_FROM_LOOK = 2, 3
+"""Counted from the probe. Time alone proves nothing: this process may have been held up, and have read nothing."""
 
 
 class Step(enum.Enum):
@@ -19,23 +21,30 @@ class Step(enum.Enum):
 
     NOTHING = enum.auto()
     PROBE = enum.auto()
+    SUSPECT = enum.auto()
     GIVE_UP = enum.auto()
 
 
 class Liveness:
-    """A request may stay without an answer, as one that was cancelled. A probe must be answered."""
+    """A request may stay without an answer, as one that was cancelled or that waits. A probe must be answered."""
 
     def __init__(self, now: float) -> None:
         self._heard_at = now
         self._waiting_since: float | None = None
         """For any sign of life."""
-        self._is_probed = False
-        self._looked_at = now
+        self._probed_at: float | None = None
+        self._looks = 0
+        """Since the probe."""
         self._sent_bytes = 0
         self._has_backlog = False
 
+    @property
+    def is_suspect(self) -> bool:
+        """The probe's answer is late."""
+        return self._probed_at is not None and self._looks >= SUSPECT_AT_LOOK
+
     def sent(self, now: float) -> None:
-        """A request or a probe left."""
+        """A request left."""
         if self._waiting_since is None:
             self._waiting_since = now
 
@@ -43,21 +52,23 @@ class Liveness:
         """Bytes came."""
         self._heard_at = now
         self._waiting_since = now if is_answer_due else None
-        self._is_probed = False
+        self._probed_at = None
 
     def look(self, now: float, sent_bytes: int = 0, has_backlog: bool = False) -> Step:
-        """Is told how many bytes the other end has taken so far, and whether more wait. After PROBE comes `sent`."""
+        """Is told how many bytes the other end has taken so far, and whether more wait."""
         if self._has_backlog and sent_bytes > self._sent_bytes:
             self.heard(now, True)  # a large request is on its way, and cannot have been answered yet
         self._sent_bytes, self._has_backlog = sent_bytes, has_backlog
-        delay, self._looked_at = now - self._looked_at - LOOK_SECONDS, now
-        if self._waiting_since is not None and delay > LOOK_SECONDS:
-            self._waiting_since += delay  # this process was held up: it may not have read what had come
+        if self._probed_at is not None:
+            self._looks += 1
+            if self._looks >= GIVE_UP_FROM_LOOK and now - self._probed_at >= SILENCE_SECONDS:
+                return Step.GIVE_UP
+            return Step.SUSPECT if self._looks == SUSPECT_AT_LOOK else Step.NOTHING
         if self._waiting_since is None:
             is_probe_due = now - self._heard_at >= IDLE_SECONDS
-        elif now - self._waiting_since >= SILENCE_SECONDS:
-            return Step.GIVE_UP
         else:
-            is_probe_due = now - self._waiting_since >= PROBE_AFTER_SECONDS and not self._is_probed
-        self._is_probed |= is_probe_due
-        return Step.PROBE if is_probe_due else Step.NOTHING
+            is_probe_due = now - self._waiting_since >= PROBE_AFTER_SECONDS
+        if not is_probe_due:
+            return Step.NOTHING
+        self._probed_at, self._looks = now, 0
+        return Step.PROBE

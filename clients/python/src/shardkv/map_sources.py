@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import os
+import re
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from pathlib import Path
 
-from . import kv_pb2
+from . import arguments, kv_pb2
 from .cluster import Cluster
+from .connection import Waiter
 from .errors import InvalidArgumentError, ShardMapError, failure_of
 from .frames import Method
+from .links import Link
 from .replica_errors import ReplicaError, ReplicaFailure, decoded
 from .shard_map import MAX_EPOCH, Address, ShardMap, address_of
 from .shard_map_reader import MAX_FILE_BYTES, parse_shard_map
@@ -21,57 +23,59 @@ from .shard_map_reader import MAX_FILE_BYTES, parse_shard_map
 logger = logging.getLogger("shardkv")
 MAX_AHEAD_MS = 60_000
 """How far a file's time may lie in the future before it stops counting."""
+SCHEME = "shardkv://"
+DEFAULT_PORT = 9000
+DEFAULT_URL = f"{SCHEME}127.0.0.1:{DEFAULT_PORT}"
 
 
 class MapSource(ABC):
-    """Gives the first map, and then each new one."""
+    """Gives the first map, and then each new one.
+
+    Threads may look at the same moment. If the older map wins, a later look brings the newer one again.
+    """
 
     @abstractmethod
-    async def start(self, cluster: Cluster) -> None:
+    async def start(self, link: Link) -> None:
         """Takes the first map; raises ShardKVError if there is none."""
 
     @abstractmethod
-    async def follow(self, cluster: Cluster) -> None:
-        """Runs until it is cancelled."""
+    def look(self, link: Link) -> None:
+        """Each link calls it five times a second while it runs. It waits for nothing."""
 
 
 class MapFile(MapSource):
     """A file, which is looked at five times a second, however it is replaced."""
 
-    LOOK_SECONDS = 0.2
-    READ_EVERY_LOOKS = 5
+    READ_SECONDS = 1.0
     """Two writes within one tick of the file system's clock can look alike."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = Path(path).absolute()  # the process may change its folder
         self._look: tuple[int, ...] | None = None
         self._content = b""
+        self._read_at = 0.0
         self._refused: str | None = None
 
-    async def start(self, cluster: Cluster) -> None:
+    async def start(self, link: Link) -> None:
         try:
             self._look = self._stat()
             self._content = self._read()
             shard_map = parse_shard_map(self._content)
         except ShardMapError as error:
             raise ShardMapError(error.faults, str(self._path)) from error.__cause__
-        cluster.follow(shard_map, self._number(shard_map, None))
+        link.cluster.follow(shard_map, self._number(shard_map, None))
 
-    async def follow(self, cluster: Cluster) -> None:
-        looks = 0
-        while True:
-            await asyncio.sleep(self.LOOK_SECONDS)
-            looks += 1
-            try:
-                look = self._stat()
-                if look == self._look and looks % self.READ_EVERY_LOOKS:
-                    continue
-                content = self._read()
-                self._look = look
-                if content != self._content:
-                    self._take(cluster, content)
-            except ShardMapError as error:
-                self._refuse(error)
+    def look(self, link: Link) -> None:
+        try:
+            look, now = self._stat(), time.monotonic()
+            if look == self._look and now < self._read_at:
+                return
+            content = self._read()
+            self._look, self._read_at = look, now + self.READ_SECONDS
+            if content != self._content:
+                self._take(link.cluster, content)
+        except ShardMapError as error:
+            self._refuse(error)
 
     def _take(self, cluster: Cluster, content: bytes) -> None:
         shard_map = parse_shard_map(content)
@@ -129,40 +133,57 @@ class MapServers(MapSource):
 
     def __init__(self, addresses: Sequence[str]) -> None:
         self._addresses = {address: _parse_address(address) for address in addresses}
+        self._ask_at = 0.0
+        self._turn = 0
+        """Names the node to ask. It stays while that node answers."""
 
-    async def start(self, cluster: Cluster) -> None:
+    async def start(self, link: Link) -> None:
         """Asks one node after the other, each for its share of a call's time."""
-        deadline = cluster.loop.time() + cluster.options.timeout
+        link.cluster.add_seeds(self._addresses)
+        deadline = time.monotonic() + link.cluster.options.timeout
+        self._ask_at = deadline
         failures = []
         for number, name in enumerate(self._addresses):
-            share = (deadline - cluster.loop.time()) / (len(self._addresses) - number)
+            share = (deadline - time.monotonic()) / (len(self._addresses) - number)
+            end = time.monotonic() + share
+            answer = link.start(name, Method.GET_SHARD_MAP, b"", share, Waiter())
             try:
-                return await self._ask(cluster, name, share)
+                while answer.outcome is None and time.monotonic() < end:
+                    answer.waiter.due = 1
+                    await link.wait(answer.waiter, end)
+            finally:
+                answer.cancel()
+            try:
+                self._take(link, answer.payload())
             except ReplicaError as error:
                 failures.append(ReplicaFailure.of(name, error))
             except ShardMapError as error:
                 raise ShardMapError(error.faults, f"of {name}") from error.__cause__
+            else:
+                self._ask_at = time.monotonic() + self.ASK_SECONDS
+                return
         raise failure_of(failures)
 
-    async def follow(self, cluster: Cluster) -> None:
-        while True:
-            await asyncio.sleep(self.ASK_SECONDS)
-            for name in cluster.health.order([*cluster.routing.map.nodes, *self._addresses]):
-                try:
-                    await self._ask(cluster, name, cluster.options.timeout)
-                    break
-                except ReplicaError as error:
-                    cluster.failed(name, error)
-                except ShardMapError as error:
-                    logger.warning("%s: the shard map is refused: %s", name, error.message)
+    def look(self, link: Link) -> None:
+        if time.monotonic() < self._ask_at or not link.cluster.has_map:
+            return
+        self._ask_at = time.monotonic() + self.ASK_SECONDS
+        nodes, turn = link.cluster.all_nodes(), self._turn
+        name = nodes[turn % len(nodes)]
+        self._turn = turn + 1
 
-    async def _ask(self, cluster: Cluster, name: str, timeout: float) -> None:
-        if name in self._addresses:
-            cluster.identity.addresses.add(name)
-            cluster.connections.learn(name, self._addresses[name])
-        request = kv_pb2.GetShardMapRequest().SerializeToString()
-        payload = await cluster.start(name, Method.GET_SHARD_MAP, request, timeout)
-        answer = decoded(kv_pb2.GetShardMapResponse, payload)
+        def take(payload: bytes) -> None:
+            self._turn = turn
+            try:
+                self._take(link, payload)
+            except ShardMapError as error:
+                logger.warning("%s: the shard map is refused: %s", name, error.message)
+
+        link.ask(name, Method.GET_SHARD_MAP, b"", link.cluster.options.timeout, take)
+
+    @staticmethod
+    def _take(link: Link, payload: bytes) -> None:
+        cluster, answer = link.cluster, decoded(kv_pb2.GetShardMapResponse, payload)
         if not cluster.has_map or answer.epoch > cluster.routing.epoch:
             shard_map = parse_shard_map(answer.json)
             if cluster.has_map and (faults := cluster.routing.map.succession_faults(shard_map)):
@@ -170,6 +191,28 @@ class MapServers(MapSource):
             cluster.follow(shard_map, answer.epoch)
         for view in answer.views:
             cluster.learn(view)
+        link.notice_changes()
+
+
+def map_source(cluster: str | os.PathLike[str] | None, nodes: Sequence[str]) -> MapSource:
+    """Of the arguments of a client. Raises TypeError and InvalidArgumentError."""
+    if addresses := arguments.addresses(nodes):
+        if cluster is not None:
+            raise InvalidArgumentError("give a URL, a shard map's file or addresses of nodes, but only one of them")
+        return MapServers(addresses)
+    if cluster is None:
+        return MapServers(_addresses_in("SHARDKV_URL", os.environ.get("SHARDKV_URL") or DEFAULT_URL))
+    if isinstance(cluster, str) and "://" in cluster:
+        return MapServers(_addresses_in("the URL", cluster))
+    return MapFile(cluster)
+
+
+def _addresses_in(what: str, url: str) -> list[str]:
+    """The error does not show the URL, which may have a password."""
+    hosts = url[len(SCHEME) :].removesuffix("/")
+    if not url.lower().startswith(SCHEME) or re.search(r"[/@?#\s]", hosts) or "" in hosts.split(","):
+        raise InvalidArgumentError(f"{what} must be {SCHEME}HOST:PORT,HOST:PORT,… without a user, path or query")
+    return [host if ":" in host.rpartition("]")[2] else f"{host}:{DEFAULT_PORT}" for host in hosts.split(",")]
 
 
 def _parse_address(text: str) -> Address:

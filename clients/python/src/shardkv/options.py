@@ -5,13 +5,16 @@ from __future__ import annotations
 import ssl
 from dataclasses import dataclass, field
 
-from .arguments import Durability, durability, number, seconds
+from . import kv_pb2
+from .arguments import Durability, Duration, durability, number, seconds
 from .errors import InvalidArgumentError
+
+_LEVELS = {None: kv_pb2.OF_SERVER, "memory": kv_pb2.MEMORY, "logged": kv_pb2.LOGGED, "durable": kv_pb2.DURABLE}
 
 
 @dataclass(frozen=True, kw_only=True)
 class Options:
-    """How a client behaves. Times are in seconds."""
+    """How a client behaves. Times are in seconds; a `timedelta` is converted."""
 
     timeout: float = 3.0
     """Of a whole call, retries included; each call may say otherwise."""
@@ -29,7 +32,7 @@ class Options:
     """How many retries and hedges each request allows."""
     retry_floor: float = 10.0
     """How many a second are allowed in any case."""
-    max_concurrent_keys: int = 128
+    max_concurrent_keys: int = 1000
     """How many keys of one call with many are under way at once."""
 
     tls: ssl.SSLContext | None = None
@@ -65,3 +68,11 @@ class Options:
             raise TypeError(f"max_concurrent_keys must be an int, not {type(self.max_concurrent_keys).__name__}")
         if self.max_concurrent_keys < 1:
             raise InvalidArgumentError(f"max_concurrent_keys must be 1 or above, not {self.max_concurrent_keys}")
+
+    def timeout_of(self, timeout: Duration | None) -> float:
+        """The seconds of a call with this argument."""
+        return self.timeout if timeout is None else seconds("timeout", timeout)
+
+    def level_of(self, level: Durability | None) -> kv_pb2.Durability:
+        """What a write with this argument sends."""
+        return _LEVELS[durability(level) or self.durability]

@@ -1,17 +1,58 @@
-"""A read: one replica answers, and others are asked when it does not."""
+"""A read: one node answers, and others are asked when it does not."""
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
+from time import monotonic
 
 from . import kv_pb2
-from .cluster import Cluster
+from .connection import Answer, Waiter
 from .frames import Method
-from .replica_errors import ReplicaError, decoded
+from .links import Link
+from .options import Options
+from .replica_errors import AnyMessage, ReplicaError, decoded
 from .retries import retry_wait
 from .routing import Route
-from .running import NO_ANSWER, Attempt, Done, RunningCall, Wait
+from .running import NO_ANSWER, Attempt, RunningCall, Wait
 from .status import StatusCode
+
+_GET = Method.GET
+_KEY_PREFIXES = [bytes([0x0A, length]) for length in range(128)]
+
+
+def get_request(key: bytes) -> bytes:
+    """A GetRequest that has only its key: the field's tag, the length, the key. The generated class costs more."""
+    return _KEY_PREFIXES[len(key)] + key if len(key) < 128 else kv_pb2.GetRequest(key=key).SerializeToString()
+
+
+def first_patience(options: Options, timeout: float, members: int) -> float:
+    """How long a read waits for its first replica alone."""
+    return min(options.attempt_timeout, timeout / members, options.hedge_after or math.inf)
+
+
+async def get(link: Link, key: bytes, request: bytes, timeout: float) -> kv_pb2.GetResponse:
+    """Nearly every Get ends with its first attempt, so only the others pay for a RunningRead. Raises ShardKVError."""
+    cluster, began = link.cluster, monotonic()
+    route = cluster.route_of(key, timeout)
+    nodes = cluster.read_order(route.members)
+    cluster.budget.deposit()
+    answer = link.start(nodes[0], _GET, request, timeout, Waiter())
+    try:
+        await link.wait(answer.waiter, began + first_patience(cluster.options, timeout, len(nodes)))
+    except BaseException:
+        answer.cancel()
+        raise
+    if type(answer.outcome) is bytes:
+        try:
+            response = decoded(kv_pb2.GetResponse, answer.outcome)
+            cluster.health.answered(nodes[0])
+            return response
+        except ReplicaError:
+            pass  # the RunningRead meets it again
+    read = RunningRead(link, route, _GET, request, kv_pb2.GetResponse, began + timeout)
+    read.adopt(nodes, answer, began)
+    return await read.run()
 
 
 @dataclass
@@ -23,29 +64,49 @@ class _Candidate:
     """When it may be asked; None = not any more."""
 
 
-class ReadOne(RunningCall[kv_pb2.GetResponse]):
+class RunningRead(RunningCall[AnyMessage]):
     """While a replica has not answered for its share of the deadline, the next one is asked too, and the first answer
     counts. A hedged read does so earlier. A replica that said that its trouble will pass is asked again later. If no
     member can be reached, the other nodes are asked: they tell the newest view.
     """
 
-    def __init__(self, cluster: Cluster, shard: int, request: kv_pb2.GetRequest, deadline: float) -> None:
-        super().__init__(cluster, shard, deadline)
-        self._payload = request.SerializeToString()
+    def __init__(
+        self,
+        link: Link,
+        route: Route,
+        method: Method,
+        request: bytes,
+        response: type[AnyMessage],
+        deadline: float,
+        hold: float = 0.0,
+    ) -> None:
+        super().__init__(link, route, deadline, hold)
+        self._method, self._request, self._response = method, request, response
         self._candidates: list[_Candidate] = []
         self._followed: Route | None = None
         self._has_others = False
+        self._hedge_at = math.inf
+        """When another replica is asked, though none is silent."""
         self._more_at = 0.0
-        """When another replica is asked, though one has yet to answer."""
+        """Until then the budget is not asked again."""
         self._is_retry = False
         """The next request would be more than the caller asked for."""
 
-    def _step(self) -> Wait | None:
-        now = self._loop.time()
+    def adopt(self, nodes: list[str], answer: Answer, sent_at: float) -> None:
+        """Goes on after a first attempt at the first of the nodes."""
+        self._followed = self._route
+        self._add(nodes)
+        patience = self._prepare(self._candidates[0], sent_at)
+        self._add_attempt(nodes[0], answer, sent_at + patience)
+
+    def _step(self, now: float) -> Wait | None:
         self._follow()
         is_waiting = any(candidate.is_under_way for candidate in self._candidates)
-        if is_waiting and now < self._more_at:
-            return Wait(self._more_at)
+        if is_waiting:
+            last = self._attempts[-1]
+            more_at = max(self._more_at, self._hedge_at if last.is_under_way and not last.is_silent else 0.0)
+            if now < more_at:
+                return Wait(more_at)
         times = {
             candidate.ask_at: candidate
             for candidate in reversed(self._candidates)
@@ -60,31 +121,36 @@ class ReadOne(RunningCall[kv_pb2.GetResponse]):
             raise self._failure(NO_ANSWER)
         if soonest > now:
             return Wait(soonest)
-        if (is_waiting or self._is_retry) and not self._cluster.budget.withdraw():
+        candidate = times[soonest]
+        if (is_waiting or self._is_retry) and not self._pay_for_retry(candidate):
             if not is_waiting:
                 self._is_budget_exhausted = True
                 raise self._failure(NO_ANSWER)
             self._more_at = now + self._cluster.options.attempt_timeout
             return Wait(self._more_at)
-        self._ask(times[soonest], now)
+        self._send(candidate.node, self._method, self._request, self._prepare(candidate, now))
         return None
 
-    def _ask(self, candidate: _Candidate, now: float) -> None:
-        attempt_timeout, hedge_after = self._cluster.options.attempt_timeout, self._cluster.options.hedge_after
+    def _prepare(self, candidate: _Candidate, now: float) -> float:
+        """For an attempt that begins. Returns its patience."""
+        options = self._cluster.options
         left = sum(not other.is_under_way and other.ask_at == 0 for other in self._candidates)
-        patience = min(attempt_timeout, (self._deadline - now) / max(1, left))
-        self._more_at = now + (patience if self._attempts or hedge_after is None else min(patience, hedge_after))
+        is_hedged = options.hedge_after and not self._attempts and not self._hold
+        self._hedge_at = now + options.hedge_after if is_hedged and options.hedge_after else math.inf
         candidate.is_under_way = True
-        self._send(candidate.node, Method.GET, self._payload, patience)
+        return min(options.attempt_timeout, (self._deadline - now) / max(1, left))
 
-    def _answered(self, attempt: Attempt, payload: bytes) -> Done[kv_pb2.GetResponse]:
-        return Done(decoded(kv_pb2.GetResponse, payload))
+    def _pay_for_retry(self, candidate: _Candidate) -> bool:
+        return self.budget.withdraw()
+
+    def _answered(self, attempt: Attempt, payload: bytes) -> AnyMessage:
+        return decoded(self._response, payload)
 
     def _failed(self, attempt: Attempt, error: ReplicaError) -> None:
         if error.ends_call:
             raise self._failure(NO_ANSWER)
         self._is_retry = not error.is_redirect and not error.is_unsent
-        now = self._more_at = self._loop.time()
+        self._more_at, now = 0.0, monotonic()
         for candidate in self._candidates:
             if candidate.node == attempt.node:
                 may_pass = error.is_transient or error.may_have_executed or error.code is StatusCode.DEADLINE_EXCEEDED
@@ -98,9 +164,12 @@ class ReadOne(RunningCall[kv_pb2.GetResponse]):
             return
         self._followed = self._route
         self._has_others = False
-        members = self._cluster.read_order(self._route)
-        self._candidates = [each for each in self._candidates if each.is_under_way or each.node in members]
-        self._add(members)
+        nodes = self._order()
+        self._candidates = [each for each in self._candidates if each.is_under_way or each.node in nodes]
+        self._add(nodes)
+
+    def _order(self) -> list[str]:
+        return self._cluster.read_order(self._route.members)
 
     def _add_others(self) -> bool:
         """No member can be reached. Returns whether there are other nodes to ask."""
@@ -114,3 +183,14 @@ class ReadOne(RunningCall[kv_pb2.GetResponse]):
     def _add(self, nodes: list[str]) -> None:
         known = {candidate.node for candidate in self._candidates}
         self._candidates += [_Candidate(node) for node in nodes if node not in known]
+
+
+class ReadAtAnyNode(RunningRead[AnyMessage]):
+    """A Scan or a Watch. Any node answers, and the primary of the route's shard needs no other node for it."""
+
+    def _order(self) -> list[str]:
+        return self._cluster.health.order([*self._route.members, *self._cluster.others(self._route)])
+
+    def _pay_for_retry(self, candidate: _Candidate) -> bool:
+        """When a node dies, all its watchers move at once. Each other node gets them only once for free."""
+        return not candidate.failures or self.budget.withdraw()

@@ -58,3 +58,21 @@ class RetryBudget:
         else:
             return False
         return True
+
+
+class SharedRetries:
+    """The budget of the keys of one round of a call with many. They fail together, so they retry as one request."""
+
+    def __init__(self, budget: RetryBudget, keys: int) -> None:
+        self._budget = budget
+        self._keys = keys
+        self._left = 0
+
+    def withdraw(self) -> bool:
+        """Whether one more key may retry."""
+        if not self._left and self._budget.withdraw():
+            self._left = self._keys
+        if not self._left:
+            return False
+        self._left -= 1
+        return True

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass
 
 from . import kv_pb2
@@ -42,37 +41,24 @@ class Routing:
         """The map's, given or derived; 0 = unknown."""
         self._views: dict[int, Route] = {}
         self._mapped: dict[int, Route] = {}
-        self._changed: asyncio.Future[None] | None = None
 
     def route(self, shard: int) -> Route:
         if view := self._views.get(shard):
             return view
         return self._mapped.setdefault(shard, Route(shard, self.map.members(shard)))
 
-    def changed(self) -> asyncio.Future[None]:
-        """Done at the next change of any route."""
-        if self._changed is None:
-            self._changed = asyncio.get_running_loop().create_future()
-        return self._changed
-
     def follow(self, shard_map: ShardMap, epoch: int) -> None:
         """Takes over a map. The views stay: servers go by them until they have brought about what the map wants."""
         self.map, self.epoch = shard_map, epoch
-        self._mapped.clear()
-        self.announce()
+        self._mapped = {}
 
-    def learn(self, view: kv_pb2.View) -> None:
-        """Takes over a view that a server told, if it is newer than what is known."""
+    def learn(self, view: kv_pb2.View) -> bool:
+        """Takes over a view that a server told, if it is newer than what is known. Returns whether it was."""
         if view.epoch < FIRST_VIEW or not view.members or not 1 <= view.shard <= self.map.num_shards:
-            return
+            return False
         if view.epoch > self.route(view.shard).view:
             members = tuple(member.node for member in view.members)
             joining = tuple(member.node for member in view.joining)
             self._views[view.shard] = Route(view.shard, members, view.epoch, view.members[0].incarnation, joining)
-            self.announce()
-
-    def announce(self) -> None:
-        """Lets all who wait for a change look again."""
-        if self._changed and not self._changed.done():
-            self._changed.set_result(None)
-        self._changed = None
+            return True
+        return False

@@ -2,39 +2,43 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 from abc import ABC, abstractmethod
+from asyncio import CancelledError
 from dataclasses import dataclass
-from typing import Any, Generic, NamedTuple, TypeVar
+from time import monotonic
+from typing import Generic, NamedTuple, TypeVar
 
-from .cluster import Cluster
-from .connection import Answer
-from .errors import ClientClosedError, ShardKVError, failure_of
+from .connection import Answer, Waiter
+from .connections import CLOSED
+from .errors import ClientClosedError, IndeterminateWriteError, ShardKVError, failure_of
 from .frames import Method
+from .links import Link
 from .replica_errors import ReplicaError, ReplicaFailure
-from .routing import NO_VIEW
+from .retries import RetryBudget, SharedRetries
+from .routing import NO_VIEW, Route
 from .status import StatusCode
 
-Output = TypeVar("Output")
+Response = TypeVar("Response")
 NO_ANSWER = ReplicaError(StatusCode.DEADLINE_EXCEEDED, "no answer in time")
 CANCELLED = ReplicaError(StatusCode.CANCELLED, "the call was cancelled")
-CLOSED = ReplicaError(StatusCode.CANCELLED, "the client was closed")
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class Attempt:
     """One request to one node."""
 
     node: str
     answer: Answer
-    sent_at: float
     patience_end: float
     """When a node that has not answered counts as silent."""
-    view: int
-    incarnation: int
+    view: int = NO_VIEW
+    incarnation: int = 0
     """Of the primary, by that view."""
     is_under_way: bool = True
+    is_silent: bool = False
+    is_held: bool = False
+    """It has reached a node that may hold it, and the patience covers that."""
 
 
 class Wait(NamedTuple):
@@ -45,35 +49,35 @@ class Wait(NamedTuple):
     """A newer view of the shard would help."""
 
 
-class Done(NamedTuple, Generic[Output]):
-    """The call's result."""
+class RunningCall(ABC, Generic[Response]):
+    """What all calls have in common. The subclasses decide which node to ask, when, and what an answer means.
 
-    output: Output
+    A node may hold a request for `hold` seconds. Meanwhile it counts as silent only if it does not answer a probe.
+    """
 
-
-class RunningCall(ABC, Generic[Output]):
-    """What all calls have in common. The subclasses decide which node to ask, when, and what an answer means."""
-
-    def __init__(self, cluster: Cluster, shard: int, deadline: float) -> None:
-        """Raises ShardKVError if the shard has no node."""
-        self._cluster = cluster
-        self._route = cluster.route(shard)
+    def __init__(self, link: Link, route: Route, deadline: float, hold: float = 0.0) -> None:
+        self.waiter = Waiter()
+        self.wake_at = 0.0
+        """When `advance` has something to do, unless the waiter's wait ends earlier."""
+        self.budget: RetryBudget | SharedRetries = link.cluster.budget
+        self._link = link
+        self._cluster = link.cluster
+        self._route = route
         self._deadline = deadline
-        self._loop = cluster.loop
+        self._hold = hold
         self._attempts: list[Attempt] = []
         self._failures: dict[tuple[str, bool], ReplicaError] = {}
         """Each node's last error, in the order in which they came. One that only tells the deadline hides no other."""
         self._is_looking_for_view = False
         self._is_budget_exhausted = False
         """A retry was due, and was not allowed."""
-        cluster.budget.deposit()
 
     @abstractmethod
-    def _step(self) -> Wait | None:
+    def _step(self, now: float) -> Wait | None:
         """Does what there is to do now; None = look again. May raise ShardKVError."""
 
     @abstractmethod
-    def _answered(self, attempt: Attempt, payload: bytes) -> Done[Output] | None:
+    def _answered(self, attempt: Attempt, payload: bytes) -> Response | None:
         """Takes in a response; None = the call goes on. May raise ReplicaError, if the response is none."""
 
     @abstractmethod
@@ -85,88 +89,108 @@ class RunningCall(ABC, Generic[Output]):
         """Of a write that has not succeeded."""
         return False
 
-    async def run(self) -> Output:
+    async def run(self) -> Response:
         """Raises ShardKVError. A write that is cancelled after it left has an IndeterminateWriteError as the cause."""
         try:
-            while True:
-                self._look_around()
-                wait = self._step()
-                if wait and (done := await self._wait(wait)):
-                    return done.output
-        except asyncio.CancelledError as cancelled:
-            doubt = self._failure(CANCELLED)
-            raise cancelled from (doubt if doubt.is_indeterminate else None)
+            while (response := self.advance()) is None:
+                await self._link.wait(self.waiter, self.wake_at)
+            return response
+        except CancelledError as cancelled:
+            raise cancelled from self.doubt()
         finally:
-            for attempt in self._under_way:
-                attempt.answer.cancel()
-            self._look_for_view(False)
+            self.close()
+
+    def advance(self) -> Response | None:
+        """Takes in the answers that have come, and sends what is due. None = the call goes on. Raises ShardKVError."""
+        self.waiter.due = 1
+        for attempt in self._attempts:
+            has_ended = attempt.is_under_way and attempt.answer.outcome is not None
+            if has_ended and (response := self._ended(attempt)) is not None:
+                return response
+        wait = None
+        while wait is None:
+            now = monotonic()
+            self._look_around(now)
+            wait = self._step(now)
+        self._look_for_view(wait.looks_for_view)
+        self.wake_at = min(wait.until, self._deadline)
+        for attempt in self._attempts:
+            if attempt.is_under_way and not attempt.is_silent:
+                self.wake_at = min(self.wake_at, attempt.patience_end)
+        return None
+
+    def doubt(self) -> IndeterminateWriteError | None:
+        """What to tell a caller who cancels now."""
+        return IndeterminateWriteError.behind(self._failure(CANCELLED))
+
+    def close(self) -> None:
+        """Must follow, whatever becomes of the call."""
+        for attempt in self._attempts:
+            attempt.answer.cancel()
+        self._look_for_view(False)
 
     @property
     def _under_way(self) -> list[Attempt]:
         return [attempt for attempt in self._attempts if attempt.is_under_way]
 
-    def _look_around(self) -> None:
+    def _look_around(self, now: float) -> None:
         """Takes in what has changed since the last step."""
         self._follow_route()
-        now = self._loop.time()
-        for attempt in self._under_way:
-            if now >= attempt.patience_end:
-                attempt.patience_end = math.inf
+        for attempt in self._attempts:
+            if attempt.is_under_way and not attempt.is_silent and self._has_fallen_silent(attempt, now):
+                attempt.is_silent = True
                 self._cluster.health.failed(attempt.node)
         if self._cluster.is_closed:
             raise self._failure(CLOSED)
         if now >= self._deadline:
             raise self._failure(NO_ANSWER)
 
+    def _has_fallen_silent(self, attempt: Attempt, now: float) -> bool:
+        if self._hold and (connection := attempt.answer.connection):
+            if not attempt.is_held:
+                attempt.is_held = True
+                attempt.patience_end += self._hold
+            if connection.is_suspect:
+                return True
+        return now >= attempt.patience_end
+
     def _follow_route(self) -> None:
         route = self._cluster.routing.route(self._route.shard)
         if route.members:  # else the one that was good is kept: the map is only a hint
             self._route = route
 
-    def _send(
-        self, node: str, method: Method, payload: bytes, patience: float, *, view: int = NO_VIEW, incarnation: int = 0
-    ) -> Attempt:
-        now = self._loop.time()
-        answer = self._cluster.start(node, method, payload, max(0.001, self._deadline - now))
-        self._attempts.append(Attempt(node, answer, now, now + patience, view, incarnation))
-        return self._attempts[-1]
+    def _send(self, node: str, method: Method, payload: bytes, patience: float) -> Attempt:
+        now = monotonic()
+        return self._add_attempt(
+            node, self._link.start(node, method, payload, self._deadline - now, self.waiter), now + patience
+        )
 
-    async def _wait(self, wait: Wait) -> Done[Output] | None:
-        self._look_for_view(wait.looks_for_view)
-        under_way = self._under_way
-        ends = [attempt.patience_end for attempt in under_way]
-        timeout = max(0.0, min(wait.until, self._deadline, *ends) - self._loop.time())
-        waited: list[asyncio.Future[Any]] = [
-            self._cluster.routing.changed(),
-            *(attempt.answer for attempt in under_way),
-        ]
-        done, _ = await asyncio.wait(waited, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
-        for attempt in under_way:
-            if attempt.is_under_way and attempt.answer in done and (result := self._ended(attempt)):
-                return result
-        return None
+    def _add_attempt(self, node: str, answer: Answer, patience_end: float) -> Attempt:
+        answer.waiter = self.waiter
+        self._attempts.append(Attempt(node, answer, patience_end))
+        return self._attempts[-1]
 
     def _look_for_view(self, is_needed: bool) -> None:
         if is_needed and not self._is_looking_for_view:
-            self._cluster.look_for_view(self._route.shard)
+            self._link.views.join(self._route.shard)
         elif self._is_looking_for_view and not is_needed:
-            self._cluster.views.leave(self._route.shard)
+            self._link.views.leave(self._route.shard)
         self._is_looking_for_view = is_needed
 
-    def _ended(self, attempt: Attempt) -> Done[Output] | None:
+    def _ended(self, attempt: Attempt) -> Response | None:
         attempt.is_under_way = False
         try:
-            done = self._answered(attempt, attempt.answer.result())
+            response = self._answered(attempt, attempt.answer.payload())
         except ReplicaError as error:
-            self._cluster.failed(attempt.node, error)
+            self._link.failed(attempt.node, error)
             self._follow_route()
             key = attempt.node, error.code is StatusCode.DEADLINE_EXCEEDED
             self._failures.pop(key, None)
             self._failures[key] = error
             self._failed(attempt, error)
             return None
-        self._cluster.took(attempt.node)
-        return done
+        self._cluster.health.answered(attempt.node)
+        return response
 
     def _failure(self, silence: ReplicaError) -> ShardKVError:
         """`silence` is what is said of the nodes that have yet to answer."""

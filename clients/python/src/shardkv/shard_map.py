@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from .hashing import shard_of
@@ -36,9 +36,11 @@ class ShardMap:
     """The nodes of each shard that has any."""
     epoch: int | None = None
     """The number that the file gives itself."""
+    hash_tags: bool = False
+    """A key's `{tag}` chooses its shard."""
 
     def shard_of(self, key: bytes) -> int:
-        return shard_of(key, self.num_shards)
+        return shard_of(key, self.num_shards, self.hash_tags)
 
     def members(self, shard: int) -> tuple[str, ...]:
         """The names of the nodes that host a shard, in the file's order; empty = no node."""
@@ -46,7 +48,7 @@ class ShardMap:
 
     def same_content(self, other: ShardMap) -> bool:
         """Equal in everything but the epoch."""
-        return (self.num_shards, self.nodes, self.shards) == (other.num_shards, other.nodes, other.shards)
+        return replace(self, epoch=other.epoch) == other
 
     def succession_faults(self, successor: ShardMap) -> list[str]:
         """Why `successor` cannot follow this map; empty = it can."""
@@ -54,6 +56,9 @@ class ShardMap:
         if successor.num_shards != self.num_shards:
             change = f"changes from {self.num_shards} to {successor.num_shards}"
             faults.append(f"numShards: {change}, which would move keys between shards")
+        if successor.hash_tags != self.hash_tags:
+            change = "changes from true to false" if self.hash_tags else "changes from false to true"
+            faults.append(f"hashTags: {change}, which would move keys between shards")
         for name, address in successor.nodes.items():
             known = self.nodes.get(name, address)
             if known != address:

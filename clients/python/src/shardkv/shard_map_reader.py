@@ -35,16 +35,19 @@ class _Reader:
     def read(self, document: object) -> ShardMap:
         if not isinstance(document, Members):
             raise ShardMapError([f"top level: expected an object, found {_kind(document)}"])
-        top = self._fields(document, ("epoch", "numShards", "minMembers", "nodes", "shards"), "")
+        top = self._fields(document, ("epoch", "numShards", "minMembers", "hashTags", "nodes", "shards"), "")
         epoch = self._integer(top["epoch"], "epoch", 0, MAX_EPOCH) if "epoch" in top else None
         num_shards = self._integer(top.get("numShards"), "numShards", 1, MAX_SHARDS, "numShards" in top)
         if "minMembers" in top:  # Only servers use it, but a client refuses the files that they refuse.
             self._integer(top["minMembers"], "minMembers", 1, MAX_MIN_MEMBERS)
+        hash_tags = top.get("hashTags", False)
+        if not isinstance(hash_tags, bool):
+            self._expected("true or false", "hashTags", hash_tags, True)
         names, nodes = self._nodes(top.get("nodes"), "nodes" in top)
         shards = self._shards(top.get("shards"), "shards" in top, num_shards, names)
         if self.faults or num_shards is None:
             raise ShardMapError(self.faults)
-        return ShardMap(num_shards, nodes, shards, epoch)
+        return ShardMap(num_shards, nodes, shards, epoch, hash_tags is True)
 
     def _nodes(self, value: object, present: bool) -> tuple[set[str] | None, dict[str, Address]]:
         members = self._object(value, "nodes", present)

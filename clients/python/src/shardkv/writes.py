@@ -1,69 +1,59 @@
-"""Sets and deletes: the client sends the same call again until it is answered."""
+"""Writes: the client sends the same call again until it is answered."""
 
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from time import monotonic
 
 from . import kv_pb2
-from .arguments import Durability
-from .cluster import Cluster
+from .call_ids import CallSeries
+from .connection import Answer
 from .frames import Method
+from .links import Link
+from .options import Options
 from .replica_errors import ReplicaError, decoded
 from .retries import retry_wait
-from .routing import NO_VIEW
-from .running import NO_ANSWER, Attempt, Done, RunningCall, Wait
+from .routing import NO_VIEW, Route
+from .running import NO_ANSWER, Attempt, RunningCall, Wait
 from .status import Reason, StatusCode
 
-
-@dataclass(frozen=True, kw_only=True)
-class Write:
-    """A Delete, or a Set if there is a value."""
-
-    key: bytes
-    value: bytes | None = None
-    ttl_ms: int = 0
-    """0 = never expires."""
-    if_absent: bool = False
-    if_version: int = 0
-    """0 = any."""
-    durability: Durability | None = None
-    """None = the client's."""
-
-    def request(self, default: Durability | None, with_version: bool) -> kv_pb2.SetRequest | kv_pb2.DeleteRequest:
-        """Without a view and a call id."""
-        durability = (self.durability or default or "of_server").upper()
-        if self.value is None:
-            return kv_pb2.DeleteRequest(key=self.key, if_version=self.if_version, durability=durability)
-        return kv_pb2.SetRequest(
-            key=self.key,
-            value=self.value,
-            ttl_ms=self.ttl_ms,
-            if_absent=self.if_absent,
-            if_version=self.if_version,
-            with_version=with_version,
-            durability=durability,
-        )
+WriteRequest = (
+    kv_pb2.SetRequest
+    | kv_pb2.DeleteRequest
+    | kv_pb2.IncrementRequest
+    | kv_pb2.TouchRequest
+    | kv_pb2.TransactRequest
+    | kv_pb2.LockRequest
+)
+METHODS = {
+    kv_pb2.SetRequest: Method.SET,
+    kv_pb2.DeleteRequest: Method.DELETE,
+    kv_pb2.IncrementRequest: Method.INCREMENT,
+    kv_pb2.TouchRequest: Method.TOUCH,
+    kv_pb2.TransactRequest: Method.TRANSACT,
+    kv_pb2.LockRequest: Method.LOCK,
+}
 
 
-class RunningWrite(RunningCall[int | None]):
+class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
     """Sends a call to the primary. While the primary does not answer, it looks for a newer view. If there is none, it
     also sends the call through another member.
 
-    The result is the version of a Set, or else 0; None = the condition did not hold, and nothing has changed.
+    The responses of Set and Delete have the first fields of a WriteResponse.
     """
 
-    _asks_for_version = True
-
-    def __init__(self, cluster: Cluster, shard: int, write: Write, deadline: float) -> None:
-        super().__init__(cluster, shard, deadline)
-        now = self._loop.time()
-        self._patience = min(cluster.options.attempt_timeout, (deadline - now) / 3)
+    def __init__(
+        self, link: Link, route: Route, request: WriteRequest, series: CallSeries, deadline: float, hold: float = 0.0
+    ) -> None:
+        """Opens the call, unless the request has its id already."""
+        super().__init__(link, route, deadline, hold)
+        now = monotonic()
+        self._patience = min(link.cluster.options.attempt_timeout, (deadline - now) / 3)
         self._view_end = now + self._patience
         """Until then a write waits for the first view of its shard."""
-        self._request = write.request(cluster.options.durability, self._asks_for_version)
-        self._series = cluster.series[shard]
-        self._method = Method.DELETE if write.value is None else Method.SET
+        self._request = request
+        self._series = series
+        self._method = METHODS[type(request)]
         self._is_in_doubt = False
         """An attempt ended without a clear answer: the write may have happened."""
         self._direct: list[Attempt] = []
@@ -74,20 +64,23 @@ class RunningWrite(RunningCall[int | None]):
         """Says whether the next retry takes from the budget."""
         self._detour_at = math.inf
         """When the call goes through another member."""
+        if not request.call.client:
+            series.begin(request.call)
 
-    async def run(self) -> int | None:
-        self._request.call.CopyFrom(self._series.begin())
-        try:
-            return await super().run()
-        finally:
-            self._series.end(self._request.call)
+    def adopt(self, answer: Answer, sent_at: float) -> None:
+        """Goes on after a first attempt at the route's primary."""
+        node, incarnation = self._target()
+        self._note(self._add_attempt(node, answer, sent_at + self._patience), incarnation)
+
+    def close(self) -> None:
+        super().close()
+        self._series.end(self._request.call)
 
     @property
     def _may_have_happened(self) -> bool:
         return self._is_in_doubt or any(attempt.answer.has_left for attempt in self._under_way)
 
-    def _step(self) -> Wait | None:
-        now = self._loop.time()
+    def _step(self, now: float) -> Wait | None:
         if not self._route.has_view and now < self._view_end:
             return Wait(self._view_end, looks_for_view=True)
         node, incarnation = self._target()
@@ -96,10 +89,10 @@ class RunningWrite(RunningCall[int | None]):
             self._ask(node, incarnation)
             is_unreachable = not self._direct[-1].answer.has_left and not self._cluster.health.well([node])
             self._detour_at = now if is_unreachable else math.inf
-            return None
+            return Wait(self._detour_at)
         last = asked[-1]
         if last.is_under_way:
-            is_silent = last.patience_end == math.inf
+            is_silent = last.is_silent
             wait = Wait(looks_for_view=is_silent)
         elif now < self._retry_at or not self._pay_for_retry(now):
             is_silent = self._last_error is not None and self._last_error.is_silence
@@ -111,7 +104,7 @@ class RunningWrite(RunningCall[int | None]):
             self._detour_at = min(self._detour_at, now + self._patience)
         if now >= self._detour_at:
             self._detour(now, is_free=not last.answer.has_left)
-        return wait._replace(until=min(wait.until, self._detour_at))
+        return Wait(min(wait.until, self._detour_at), wait.looks_for_view)
 
     def _target(self) -> tuple[str, int]:
         """The primary and its incarnation. If no node tells a view, each in turn: any takes a write to the primary."""
@@ -121,22 +114,24 @@ class RunningWrite(RunningCall[int | None]):
         return nodes[sum(not each.is_under_way for each in self._direct) % len(nodes)], 0
 
     def _ask(self, node: str, incarnation: int) -> None:
-        view = self._route.view
-        payload = self._payload(view)
-        self._direct.append(self._send(node, self._method, payload, self._patience, view=view, incarnation=incarnation))
+        self._note(self._send(node, self._method, self._payload(self._route.view), self._patience), incarnation)
+
+    def _note(self, attempt: Attempt, incarnation: int) -> None:
+        attempt.view, attempt.incarnation = self._route.view, incarnation
+        self._direct.append(attempt)
 
     def _detour(self, now: float, *, is_free: bool) -> None:
         """Another member may reach the primary. That is a retry if the primary may have the call already."""
         self._detour_at = now + self._patience
         busy = {attempt.node for attempt in self._under_way}
         members = self._cluster.health.order(node for node in self._route.members[1:] if node not in busy)
-        if members and (is_free or self._cluster.budget.withdraw()):
+        if members and (is_free or self.budget.withdraw()):
             self._send(members[0], self._method, self._payload(NO_VIEW), self._patience)
 
     def _pay_for_retry(self, now: float) -> bool:
         """Another attempt at the same primary adds load, if it may have executed the last one, or is overloaded."""
         error = self._last_error
-        if error is None or error.is_redirect or error.is_unsent or self._cluster.budget.withdraw():
+        if error is None or error.is_redirect or error.is_unsent or self.budget.withdraw():
             return True
         self._is_budget_exhausted = True
         if error.reason is Reason.OVERLOADED:
@@ -149,13 +144,12 @@ class RunningWrite(RunningCall[int | None]):
         self._request.view = view
         return self._request.SerializeToString()
 
-    def _answered(self, attempt: Attempt, payload: bytes) -> Done[int | None] | None:
+    def _answered(self, attempt: Attempt, payload: bytes) -> kv_pb2.WriteResponse | None:
         try:
-            response = decoded(kv_pb2.SetResponse, payload)  # a DeleteResponse has the same fields
+            return decoded(kv_pb2.WriteResponse, payload)
         except ReplicaError:
             self._is_in_doubt = True
             raise
-        return Done(None if response.condition_failed else response.version)
 
     def _failed(self, attempt: Attempt, error: ReplicaError) -> None:
         self._is_in_doubt |= error.may_have_executed or error.code is StatusCode.UNKNOWN
@@ -164,7 +158,7 @@ class RunningWrite(RunningCall[int | None]):
             self._begin_anew(error)
         elif error.ends_call or error.code is StatusCode.UNKNOWN or not may_pass:
             raise self._failure(error)
-        retry_at = self._loop.time() + retry_wait(error, self._retries)
+        retry_at = monotonic() + retry_wait(error, self._retries)
         if attempt not in self._direct:
             self._detour_at = max(self._detour_at, retry_at)
             return
@@ -185,31 +179,31 @@ class RunningWrite(RunningCall[int | None]):
             attempt.answer.cancel()
             attempt.is_under_way = False
         self._series.end(self._request.call)
-        self._request.call.CopyFrom(self._series.begin())
+        self._series.begin(self._request.call)
 
 
 class ReplicatedSet(RunningWrite):
     """Sends the first attempt to all replicas at once. Unless all take it, the call goes on as an ordinary Set."""
 
-    _asks_for_version = False
-
-    def __init__(self, cluster: Cluster, shard: int, write: Write, deadline: float) -> None:
-        super().__init__(cluster, shard, write, deadline)
+    def __init__(
+        self, link: Link, route: Route, request: kv_pb2.SetRequest, series: CallSeries, deadline: float
+    ) -> None:
+        request.with_version = False
+        super().__init__(link, route, request, series, deadline)
         self._copies: list[Attempt] = []
         self._taken = 0
         self._copies_end = 0.0
         """Until then the call waits for its copies alone."""
 
-    def _step(self) -> Wait | None:
-        now = self._loop.time()
+    def _step(self, now: float) -> Wait | None:
         replicas = [*self._route.members, *self._route.joining]
         if not self._attempts and self._route.has_view and self._cluster.health.well(replicas) == replicas:
             payload = self._payload(self._route.view)
             self._copies = [self._send(node, Method.REPLICATE_SET, payload, self._patience) for node in replicas]
             self._copies_end = now + self._patience / 5
-        return Wait(self._copies_end) if now < self._copies_end else super()._step()
+        return Wait(self._copies_end) if now < self._copies_end else super()._step(now)
 
-    def _answered(self, attempt: Attempt, payload: bytes) -> Done[int | None] | None:
+    def _answered(self, attempt: Attempt, payload: bytes) -> kv_pb2.WriteResponse | None:
         if attempt not in self._copies:
             return super()._answered(attempt, payload)
         was_in_doubt, self._is_in_doubt = self._is_in_doubt, True
@@ -218,7 +212,7 @@ class ReplicatedSet(RunningWrite):
         else:
             self._is_in_doubt = was_in_doubt  # a replica that declines keeps no copy
             self._copies_end = 0.0
-        return Done(0) if self._taken == len(self._copies) else None
+        return kv_pb2.WriteResponse() if self._taken == len(self._copies) else None
 
     def _failed(self, attempt: Attempt, error: ReplicaError) -> None:
         if attempt not in self._copies:
@@ -228,10 +222,17 @@ class ReplicatedSet(RunningWrite):
         self._copies_end = 0.0
 
 
-async def write(cluster: Cluster, shard: int, change: Write, deadline: float) -> int | None:
-    """See RunningWrite. Raises ShardKVError."""
-    options = cluster.options
-    is_plain = change.value is not None and not change.if_absent and not change.if_version
-    if options.replicate and is_plain and (change.durability or options.durability) != "durable":
-        return await ReplicatedSet(cluster, shard, change, deadline).run()
-    return await RunningWrite(cluster, shard, change, deadline).run()
+def is_replicated(options: Options, request: WriteRequest) -> bool:
+    """Whether `Options.replicate` applies."""
+    if not options.replicate or not isinstance(request, kv_pb2.SetRequest):
+        return False
+    is_plain = not (request.HasField("condition") or request.with_old_value or request.keep_ttl)
+    return is_plain and request.durability != kv_pb2.DURABLE
+
+
+def running_write(link: Link, route: Route, request: WriteRequest, deadline: float) -> RunningWrite:
+    """Of the link's own series."""
+    if is_replicated(link.cluster.options, request):
+        assert isinstance(request, kv_pb2.SetRequest)
+        return ReplicatedSet(link, route, request, link.series[route.shard], deadline)
+    return RunningWrite(link, route, request, link.series[route.shard], deadline)

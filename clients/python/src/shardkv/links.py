@@ -1,0 +1,137 @@
+"""A link is what calls run on: a loop, a connection to each node, and call ids. One thread uses it at a time.
+
+Every call is a coroutine that waits only in `Link.wait`. That is all in which the two clients differ: asyncio's link
+suspends the coroutine, and a blocking link runs its own loop until the wait is over.
+"""
+
+from __future__ import annotations
+
+import logging
+from abc import ABC, abstractmethod
+from collections import defaultdict
+from collections.abc import Callable
+from time import monotonic
+from types import TracebackType
+
+from . import kv_pb2
+from .call_ids import CallSeries, new_client_number
+from .cluster import Cluster
+from .connection import Answer, Waiter
+from .connections import NodeConnections
+from .frames import Method
+from .liveness import LOOK_SECONDS
+from .loops import Callback, Loop
+from .replica_errors import ReplicaError
+from .view_search import ViewSearch
+
+logger = logging.getLogger("shardkv")
+
+
+class Link(ABC):
+    """A call uses it in `with`."""
+
+    def __init__(self, loop: Loop, cluster: Cluster, look_at_map: Callable[[Link], None]) -> None:
+        self.loop = loop
+        self.cluster = cluster
+        self.connections = NodeConnections(loop, cluster)
+        client = new_client_number()
+        self.series: defaultdict[int, CallSeries] = defaultdict(lambda: CallSeries(client))
+        """By shard."""
+        self.views = ViewSearch(self)
+        self.alarms = 0
+        """Counts the events that end all waits: a new route, a suspect node, the end of the client."""
+        self._waiters: set[Waiter] = set()
+        self._look_at_map = look_at_map
+        self._last_change = cluster.last_change
+        self._timer = loop.call_later(0, self._look)
+
+    @abstractmethod
+    async def wait(self, waiter: Waiter, until: float) -> None:
+        """Returns when no answer is due, at an alarm, or at the time `until` of `time.monotonic`."""
+
+    @abstractmethod
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """The call is over."""
+
+    def __enter__(self) -> Link:
+        return self
+
+    async def sleep(self, seconds: float) -> None:
+        """An alarm ends it early."""
+        await self.wait(Waiter(), monotonic() + seconds)
+
+    def start(self, node: str, method: Method, request: bytes, timeout: float, waiter: Waiter) -> Answer:
+        """Sends a request to a node."""
+        answer = Answer(request, waiter)
+        self.connections.send(node, method, [answer], timeout)
+        return answer
+
+    def ask(
+        self,
+        node: str,
+        method: Method,
+        request: bytes,
+        timeout: float,
+        take: Callable[[bytes], None],
+        then: Callback = lambda: None,
+    ) -> None:
+        """Sends a request for which no call waits. `take` gets its response, if any; `then` follows in any case."""
+
+        def finish() -> None:
+            if waiter.wake is None or self.connections.is_closed:
+                return
+            waiter.wake = None
+            timer.cancel()
+            answer.cancel()
+            try:
+                take(answer.payload())
+            except ReplicaError as error:
+                logger.debug("%s did not answer %s: %s", node, method.name, error)
+            then()
+
+        waiter = Waiter()
+        waiter.wake = lambda: self.connections.is_closed or self.loop.call_soon(finish)
+        timer = self.loop.call_later(timeout, finish)
+        answer = self.start(node, method, request, timeout, waiter)
+
+    def failed(self, node: str, error: ReplicaError) -> None:
+        """Learns from a node's error."""
+        if error.is_silence:
+            self.cluster.health.failed(node)
+        if error.view is not None:
+            self.learn(error.view)
+
+    def learn(self, view: kv_pb2.View) -> None:
+        self.cluster.learn(view)
+        self.notice_changes()
+
+    def notice_changes(self) -> None:
+        """Follows what this or another link has learned."""
+        if self._last_change is not self.cluster.last_change:
+            self._last_change = self.cluster.last_change
+            self.connections.leave_old_addresses()
+            self._alarm()
+
+    def close(self) -> None:
+        """Fails what is under way."""
+        self._timer.cancel()
+        self.connections.close()
+        self._alarm()
+
+    def _look(self) -> None:
+        if self.cluster.is_closed:
+            self.close()
+            return
+        self._timer = self.loop.call_later(LOOK_SECONDS, self._look)
+        if self.cluster.has_map:
+            self._look_at_map(self)
+        self.notice_changes()
+        if self.connections.look():
+            self._alarm()
+
+    def _alarm(self) -> None:
+        self.alarms += 1
+        for waiter in list(self._waiters):
+            waiter.end()

@@ -1,0 +1,224 @@
+"""A socket to a node that never blocks: it looks the host up, connects, starts TLS, reads and writes."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import ssl
+import threading
+from collections.abc import Callable
+from time import monotonic
+from typing import Any
+
+from .forks import close_copy
+from .loops import Loop, Timer
+from .options import Options
+from .shard_map import Address
+
+Target = tuple[Any, ...]
+"""What getaddrinfo answers: family, kind, protocol, name, socket address."""
+READ_BYTES = 1 << 16
+"""More than a record of TLS, so that no bytes stay behind in OpenSSL."""
+LOOK_UP_POLL_SECONDS = 0.002
+KEEPALIVE_SECONDS = 30
+"""Firewalls forget idle connections, and a blocking client sends nothing between its calls."""
+_WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+
+
+class LookUp:
+    """Finds the addresses of a host. A name needs a thread, for which neither a call nor the process has to wait."""
+
+    def __init__(self, address: Address) -> None:
+        self.outcome: list[Target] | OSError | None = None
+        try:
+            host = address.host.encode("idna")
+            self.outcome = _targets(host, address.port, socket.AI_NUMERICHOST)
+        except UnicodeError as error:
+            self.outcome = OSError(f"not a host name: {error}")
+        except socket.gaierror:
+            threading.Thread(target=self._run, args=(host, address.port), name="shardkv-dns", daemon=True).start()
+
+    def _run(self, host: bytes, port: int) -> None:
+        try:
+            self.outcome = _targets(host, port, 0)
+        except OSError as error:
+            self.outcome = error
+
+
+def _targets(host: bytes, port: int, flags: int) -> list[Target]:
+    return list(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags))
+
+
+class Stream:
+    """All that is written in one turn of the loop leaves in one write, as far as the other end takes it.
+
+    `lost` is called at most once, with None if the other end closed the connection, and never after `close`.
+    """
+
+    def __init__(
+        self,
+        loop: Loop,
+        look_up: LookUp,
+        host: str,
+        options: Options,
+        received: Callable[[bytes], None],
+        lost: Callable[[OSError | None], None],
+    ) -> None:
+        self._loop, self._options, self._host = loop, options, host
+        self._received, self._lost = received, lost
+        self._socket: socket.socket | None = None
+        self._connect_end = monotonic() + options.connect_timeout
+        self._timer: Timer = loop.call_later(0, lambda: self._await(look_up))
+        self._is_open = self._is_closed = self._is_blocked = False
+        self._waiting: list[bytes] = []
+        self._sending: bytes | memoryview = b""
+        self.unsent_bytes = 0
+        self.sent_bytes = 0
+
+    def write(self, data: bytes) -> None:
+        if not self.unsent_bytes and self._is_open:
+            self._loop.call_soon(self._flush)
+        self._waiting.append(data)
+        self.unsent_bytes += len(data)
+
+    def close(self) -> None:
+        self._is_open, self._is_closed = False, True
+        self._waiting, self._sending = [], b""
+        self._drop_socket()
+
+    def leave_to_parent(self) -> None:
+        """In a forked child: closes its copy of the socket."""
+        if self._socket:
+            close_copy(self._socket.fileno())
+
+    def _await(self, look_up: LookUp) -> None:
+        if look_up.outcome is None:
+            self._timer = self._loop.call_later(LOOK_UP_POLL_SECONDS, lambda: self._await(look_up))
+        elif isinstance(look_up.outcome, OSError):
+            self._lose(look_up.outcome)
+        else:
+            self._dial(look_up.outcome, None)
+
+    def _dial(self, targets: list[Target], first_error: OSError | None) -> None:
+        """Tries each address of the host in turn, each with its share of the time."""
+        self._drop_socket()
+        if not targets:
+            self._lose(first_error or OSError("the host has no address"))
+            return
+
+        def go_on(error: OSError) -> None:
+            self._dial(targets[1:], first_error or error)
+
+        def connected() -> None:
+            if code := opened.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                go_on(OSError(code, os.strerror(code)))
+            else:
+                self._begin(opened)
+
+        family, kind, protocol, _, socket_address = targets[0]
+        try:
+            self._socket = opened = socket.socket(family, kind, protocol)
+            _configure(opened)
+            with contextlib.suppress(BlockingIOError):
+                opened.connect(socket_address)
+        except OSError as error:
+            go_on(error)
+            return
+        self._loop.add_writer(opened.fileno(), connected)
+        share = (self._connect_end - monotonic()) / len(targets)
+        self._timer = self._loop.call_later(share, lambda: go_on(TimeoutError()))
+
+    def _begin(self, opened: socket.socket) -> None:
+        self._unwatch()
+        if not (tls := self._options.tls):
+            self._open(opened)
+            return
+        name = self._options.tls_server_name or self._host
+        try:
+            self._socket = secure = tls.wrap_socket(opened, server_hostname=name, do_handshake_on_connect=False)
+        except (OSError, ValueError) as error:
+            self._lose(error if isinstance(error, OSError) else ssl.SSLError(str(error)))
+            return
+        self._shake_hands(secure)
+
+    def _shake_hands(self, secure: ssl.SSLSocket) -> None:
+        self._unwatch()
+        try:
+            secure.do_handshake()
+        except ssl.SSLWantReadError:
+            self._loop.add_reader(secure.fileno(), lambda: self._shake_hands(secure))
+        except ssl.SSLWantWriteError:
+            self._loop.add_writer(secure.fileno(), lambda: self._shake_hands(secure))
+        except OSError as error:
+            self._lose(error)
+        else:
+            self._open(secure)
+
+    def _open(self, opened: socket.socket) -> None:
+        self._is_open = True
+        self._loop.add_reader(opened.fileno(), self._read)
+        self._flush()
+
+    def _read(self) -> None:
+        assert self._socket
+        try:
+            data = self._socket.recv(READ_BYTES)
+        except _WOULD_BLOCK:
+            return
+        except OSError as error:
+            self._lose(error)
+            return
+        if data:
+            self._received(data)
+        else:
+            self._lose(None)
+
+    def _flush(self) -> None:
+        if not self._is_open or not self._socket:
+            return
+        while self.unsent_bytes:
+            if not self._sending:
+                self._sending, self._waiting = b"".join(self._waiting), []
+            try:
+                sent = self._socket.send(self._sending)
+            except _WOULD_BLOCK:
+                if not self._is_blocked:
+                    self._is_blocked = True
+                    self._loop.add_writer(self._socket.fileno(), self._flush)
+                return
+            except OSError as error:
+                self._read()  # the other end may have said why
+                self._lose(error)
+                return
+            self._sending = memoryview(self._sending)[sent:] if sent < len(self._sending) else b""
+            self.unsent_bytes -= sent
+            self.sent_bytes += sent
+        if self._is_blocked:
+            self._is_blocked = False
+            self._loop.remove_writer(self._socket.fileno())
+
+    def _lose(self, error: OSError | None) -> None:
+        if not self._is_closed:
+            self.close()
+            self._lost(error)
+
+    def _unwatch(self) -> None:
+        self._timer.cancel()
+        if self._socket and self._socket.fileno() >= 0:
+            self._loop.remove_reader(self._socket.fileno())
+            self._loop.remove_writer(self._socket.fileno())
+
+    def _drop_socket(self) -> None:
+        self._unwatch()
+        if self._socket:
+            self._socket.close()
+            self._socket = None
+
+
+def _configure(opened: socket.socket) -> None:
+    opened.setblocking(False)
+    opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    opened.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    if hasattr(socket, "TCP_KEEPIDLE"):
+        opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_SECONDS)

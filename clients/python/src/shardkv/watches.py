@@ -1,0 +1,149 @@
+"""Follows the changes of keys. The cursor is the whole state, so any node can go on."""
+
+from __future__ import annotations
+
+import logging
+import math
+import random
+from collections import deque
+from dataclasses import dataclass
+from time import monotonic
+from typing import Self
+
+from . import arguments, kv_pb2
+from .arguments import OMITTED, Duration, Key, Omitted
+from .cluster import check_timeout
+from .errors import BeginAgainError, ShardKVError
+from .frames import Method
+from .operations import seconds_left
+from .reads import ReadAtAnyNode
+from .retries import retry_wait
+from .sessions import Session, finish
+
+logger = logging.getLogger("shardkv")
+LONGEST_HOLD_SECONDS = 20.0
+
+
+@dataclass(frozen=True)
+class Change:
+    """A committed write, delete or expiry of a key."""
+
+    key: bytes
+    value: bytes | None
+    """None = the key was deleted, or it expired."""
+    ttl: float | None
+    """Seconds left to live; None = never expires."""
+    version: int
+
+
+class _Watch:
+    """Has a request at a server only while its caller waits, so it needs no closing."""
+
+    def __init__(
+        self, session: Session, key: Key, prefix: bool, existing: bool, after: int | Omitted, timeout: Duration | None
+    ) -> None:
+        self._session = session
+        self._timeout = session.options.timeout_of(timeout)
+        self._request = kv_pb2.WatchRequest(
+            key=arguments.data("prefix", key) if arguments.flag("prefix", prefix) else arguments.key(key),
+            is_prefix=prefix,
+            with_existing=arguments.flag("existing", existing),
+            after=0 if after is OMITTED else arguments.version("after", after),
+        )
+        self._changes: deque[Change] = deque()
+        self._has_missed_deletes = False
+        self._random_shard = random.getrandbits(32)
+        """Spreads the watchers of prefixes over the nodes."""
+
+    async def begin(self) -> Self:
+        """Fixes the moment from which changes count."""
+        check_timeout(self._timeout)
+        await self._ask(0.0)
+        return self
+
+    async def _next(self, timeout: Duration | None) -> Change | None:
+        end = math.inf if timeout is None else monotonic() + arguments.seconds("timeout", timeout)
+        failures = 0
+        while not self._changes and not self._has_missed_deletes:
+            try:
+                await self._ask(min(end - monotonic(), LONGEST_HOLD_SECONDS))
+                failures = 0
+            except ShardKVError as error:
+                if not error.may_pass or monotonic() >= end:
+                    raise
+                if not failures:
+                    logger.warning("the watch of %r tries again: %s", self._request.key, error)
+                with self._session.link() as link:
+                    await link.sleep(retry_wait(None, failures) + min(0.05 * failures, 1.0))
+                failures += 1
+                continue
+            if monotonic() >= end:
+                break
+        if self._has_missed_deletes:
+            self._has_missed_deletes = False
+            raise BeginAgainError
+        return self._changes.popleft() if self._changes else None
+
+    async def _ask(self, hold: float) -> None:
+        request = self._request
+        request.wait_ms = max(1, math.ceil(hold * 1000))
+        hold = request.wait_ms / 1000
+        with self._session.link() as link:
+            routing = link.cluster.routing
+            shard_map = routing.map
+            shard = (
+                self._random_shard % shard_map.num_shards + 1 if request.is_prefix else shard_map.shard_of(request.key)
+            )
+            payload, deadline = request.SerializeToString(), monotonic() + hold + self._timeout
+            link.cluster.budget.deposit()
+            read = ReadAtAnyNode(
+                link, routing.route(shard), Method.WATCH, payload, kv_pb2.WatchResponse, deadline, hold
+            )
+            response = await read.run()
+        if response.begin_again:
+            request.cursor, request.after, request.with_existing = b"", 0, True
+            self._has_missed_deletes = True
+            return
+        request.cursor = response.cursor
+        self._changes += (
+            Change(each.key, None if each.deleted else each.value, seconds_left(each.ttl_ms_remaining), each.version)
+            for each in response.changes
+        )
+
+
+class Watch(_Watch):
+    """An endless iterator of changes, for one thread at a time. It waits for a cluster that cannot be reached.
+
+    It raises BeginAgainError, and ShardKVError if waiting cannot help, as when the client is closed.
+    """
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Change:
+        change = self.next()
+        assert change
+        return change
+
+    def next(self, timeout: Duration | None = None) -> Change | None:
+        """The next change; None = there was none in time. Raises ShardKVError if no node could tell that."""
+        return finish(self._next(timeout))
+
+
+class AsyncWatch(_Watch):
+    """An endless iterator of changes, for one task at a time. It waits for a cluster that cannot be reached.
+
+    It raises BeginAgainError, and ShardKVError if waiting cannot help. A cancelled wait loses no change.
+    """
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Change:
+        change = await self.next()
+        assert change
+        return change
+
+    async def next(self, timeout: Duration | None = None) -> Change | None:
+        """The next change; None = there was none in time. Raises ShardKVError if no node could tell that."""
+        return await self._next(timeout)
