@@ -11,8 +11,8 @@ cd "$(dirname "$0")/.."
 command -v python3 >/dev/null || fail "Python is missing; get 3.11 or later"
 python3 -c 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null ||
     fail "Python 3.11 or later with its module venv is missing; on Debian: apt-get install python3-venv"
-# The tests with servers exchange values with the C client.
-[ -z "${SHARDKV_BINARY:-}" ] || install_missing make:make cc:gcc
+# The tests with servers exchange values with the C client, and call the example's web application.
+[ -z "${SHARDKV_BINARY:-}" ] || install_missing make:make cc:gcc curl:curl
 
 environment=$PWD/.build/python
 [ -x "$environment/bin/python" ] || python3 -m venv "$environment"
@@ -28,4 +28,5 @@ measure=(--target-version py39 ../../Benchmarks/measure)
 "$environment/bin/ruff" check --config pyproject.toml --quiet "${measure[@]}"
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${measure[@]}"
 "$environment/bin/mypy"
-"$environment/bin/pytest" --quiet
+# Most tests wait for other processes, so they run side by side.
+"$environment/bin/pytest" --quiet --numprocesses 4 --dist worksteal

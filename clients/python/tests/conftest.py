@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 from fakes import FakeCluster
-from hypothesis import settings
-from servers import RealCluster
+from hypothesis import HealthCheck, settings
+from servers import RealCluster, three_servers
 
-# How long an example takes is the machine's affair.
-settings.register_profile("untimed", deadline=None)
+# How long an example takes is the machine's affair, and each run tries the same examples.
+settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
 settings.load_profile("untimed")
 
 
@@ -22,14 +22,16 @@ def cluster(tmp_path: Path) -> FakeCluster:
 
 @pytest.fixture
 def real(tmp_path: Path) -> Iterator[RealCluster]:
-    """Three servers with four shards."""
-    cluster = RealCluster(tmp_path, 3)
-    cluster.write_map(*[cluster.names] * 4)
-    try:
-        cluster.start()
+    """Three servers that the test may kill."""
+    with three_servers(tmp_path) as cluster:
         yield cluster
-    finally:
-        cluster.stop()
+
+
+@pytest.fixture(scope="module")
+def healthy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
+    """Three servers that the tests of a file share, each with keys of its own."""
+    with three_servers(tmp_path_factory.mktemp("healthy")) as cluster:
+        yield cluster
 
 
 @pytest.fixture(autouse=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
@@ -11,18 +12,28 @@ from pathlib import Path
 from typing import Any
 
 from google.protobuf.message import Message
+from servers import reserved_port
 
 from shardkv import AsyncClient, Options, Reason, StatusCode, kv_pb2
+from shardkv.connection import Waiter
 from shardkv.frames import ACKNOWLEDGEMENT, PREFACE, Frame, FrameParser, FrameType, Method
+from shardkv.links import Link
 
 MESSAGES: dict[Method, type[Message]] = {
     Method.GET: kv_pb2.GetRequest,
     Method.SET: kv_pb2.SetRequest,
     Method.REPLICATE_SET: kv_pb2.SetRequest,
     Method.DELETE: kv_pb2.DeleteRequest,
+    Method.INCREMENT: kv_pb2.IncrementRequest,
+    Method.TOUCH: kv_pb2.TouchRequest,
+    Method.TRANSACT: kv_pb2.TransactRequest,
+    Method.LOCK: kv_pb2.LockRequest,
+    Method.SCAN: kv_pb2.ScanRequest,
+    Method.WATCH: kv_pb2.WatchRequest,
     Method.GET_SHARD_MAP: kv_pb2.GetShardMapRequest,
     Method.GET_VIEW: kv_pb2.GetViewRequest,
 }
+WRITES = (Method.SET, Method.DELETE, Method.INCREMENT, Method.TOUCH, Method.TRANSACT, Method.LOCK)
 
 EVERY_CALL: dict[str, tuple[Any, ...]] = {
     "get": ("key",),
@@ -31,6 +42,11 @@ EVERY_CALL: dict[str, tuple[Any, ...]] = {
     "set": ("key", "1"),
     "set_if_absent": ("key", "1"),
     "compare_and_set": ("key", "1", "2"),
+    "exists": ("key",),
+    "get_and_set": ("key", "1"),
+    "get_and_delete": ("key",),
+    "touch": ("key", 60),
+    "get_and_touch": ("key", 60),
     "increment": ("key",),
     "set_many": ({"key": "1", "other": "1"},),
     "delete": ("key",),
@@ -88,6 +104,10 @@ class FakeNode:
     def __init__(self, name: str) -> None:
         self.name = name
         self.port = 0
+        self._reservation: socket.socket | None = None
+        self.reads = 0
+        """How many reads of the socket brought requests."""
+        self.greetings = 0
         self.requests: list[Request] = []
         self.cancelled: list[int] = []
         self.records: dict[bytes, kv_pb2.GetResponse] = {}
@@ -113,8 +133,15 @@ class FakeNode:
         return bool(self._writers)
 
     async def start(self) -> None:
+        self._reservation = reserved_port()
+        self.port = self._reservation.getsockname()[1]
         self._server = await asyncio.start_server(self._serve, "127.0.0.1", self.port)
-        self.port = self._server.sockets[0].getsockname()[1]
+
+    async def close(self) -> None:
+        """Also gives up the port, at which a stopped node refuses connections."""
+        await self.stop()
+        if self._reservation:
+            self._reservation.close()
 
     async def stop(self) -> None:
         if self._server:
@@ -143,13 +170,15 @@ class FakeNode:
         try:
             assert await reader.readexactly(len(PREFACE)) == PREFACE
             if self.hello is not None:
+                self.greetings += 1
                 writer.write(Frame(FrameType.HELLO, payload=self.hello.SerializeToString()).encode())
             parser = FrameParser(1 << 30)
             while data := await reader.read(1 << 16):
                 if writer in self._frozen:
                     continue
-                parser.feed(data)
-                while frame := parser.next():
+                frames = [Frame(*fields) for fields in parser.feed(data)]
+                self.reads += any(frame.type == FrameType.REQUEST for frame in frames)
+                for frame in frames:
                     self._received(frame, writer)
         except (asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
             pass
@@ -214,6 +243,8 @@ class FakeNode:
     def execute(self, request: Request) -> bytes:
         """What the primary answers."""
         message = request.message
+        if request.method in (Method.TRANSACT, Method.SCAN, Method.WATCH):
+            return b""
         record = self.records.get(message.key, kv_pb2.GetResponse())
         if request.method is Method.GET:
             return record.SerializeToString()
@@ -221,19 +252,33 @@ class FakeNode:
             self.results[request.call] = self._write(request, record).SerializeToString()
         return self.results[request.call]
 
-    def _write(self, request: Request, record: kv_pb2.GetResponse) -> kv_pb2.SetResponse:
-        message = request.message
-        if_absent = request.method is not Method.DELETE and message.if_absent
-        if (if_absent and record.was_found) or message.if_version not in (0, record.version):
-            return kv_pb2.SetResponse(condition_failed=True, version=record.version)
+    def _write(self, request: Request, record: kv_pb2.GetResponse) -> kv_pb2.WriteResponse:
+        """As much as the tests of failures need. Real servers show what the calls mean."""
+        message, version = request.message, len(self.results) + 1
+        if request.method is Method.INCREMENT:
+            return kv_pb2.WriteResponse(counter=message.amount)
+        if request.method is Method.LOCK:
+            if record.was_found and record.value != message.owner:
+                return kv_pb2.WriteResponse(condition_failed=True, value=record.value, ticket=message.ticket or version)
+            self.records[message.key] = kv_pb2.GetResponse(value=message.owner, was_found=True, version=version)
+            return kv_pb2.WriteResponse(version=version)
+        holds = {
+            None: True,
+            "absent": not record.was_found,
+            "present": record.was_found,
+            "version": record.version == message.condition.version,
+            "value": record.was_found and record.value == message.condition.value,
+        }
+        if not holds[message.condition.WhichOneof("test")]:
+            return kv_pb2.WriteResponse(condition_failed=True, version=record.version, was_found=record.was_found)
         if request.method is Method.DELETE:
             self.records.pop(message.key, None)
-            return kv_pb2.SetResponse()
-        version = len(self.results) + 1
+        if request.method in (Method.DELETE, Method.TOUCH):
+            return kv_pb2.WriteResponse(was_found=record.was_found)
         self.records[message.key] = kv_pb2.GetResponse(
             value=message.value, was_found=True, version=version, ttl_ms_remaining=message.ttl_ms
         )
-        return kv_pb2.SetResponse(version=version if message.with_version else 0)
+        return kv_pb2.WriteResponse(version=version if message.with_version else 0)
 
 
 def always(*answers: Answer) -> Script:
@@ -281,7 +326,7 @@ class FakeCluster:
 
     async def __aexit__(self, *_: object) -> None:
         for node in self.nodes.values():
-            await node.stop()
+            await node.close()
 
     def __getitem__(self, name: str) -> FakeNode:
         return self.nodes[name]
@@ -316,7 +361,8 @@ class FakeCluster:
     async def connect(self, client: AsyncClient) -> None:
         """So that a short deadline is not spent on connecting."""
         for name in self.nodes:
-            await client._session.cluster.connections.connect(name, 30)
+            await exchange(client._session.link(), name, Method.GET_SHARD_MAP, b"")
+            self.nodes[name].requests.pop()
 
     def tasks(self) -> set[asyncio.Task[None]]:
         """Those of the nodes."""
@@ -325,6 +371,18 @@ class FakeCluster:
     def requests(self, *methods: Method) -> list[Request]:
         """Of all nodes."""
         return [request for node in self.nodes.values() for request in node.calls(*methods)]
+
+
+async def exchange(link: Link, node: str, method: Method, request: bytes) -> bytes:
+    """One request to one node. Raises ReplicaError."""
+    answer, end = link.start(node, method, request, 30, Waiter()), time.monotonic() + 30
+    try:
+        while answer.outcome is None and time.monotonic() < end:
+            answer.waiter.due = 1
+            await link.wait(answer.waiter, end)
+    finally:
+        answer.cancel()
+    return answer.payload()
 
 
 async def eventually(condition: Callable[[], bool], within: float = 30) -> None:

@@ -56,8 +56,8 @@ MUTATIONS = [
         "noise",
         'the reply is "\\"\\\\x01',
         "connection.py",
-        "answer, timer = self._calls.pop(frame.request_id, (None, None))",
-        "answer, timer = self._calls.pop(next(iter(self._calls), 0), (None, None))",
+        "elif answer := self._calls.pop(request_id, None):",
+        "elif answer := self._calls.pop(next(iter(self._calls), 0), None):",
     ),
     # Deadlines and retries
     Mutation(
@@ -65,23 +65,23 @@ MUTATIONS = [
         "healthy",
         "timeout set 3000: a request to n1",
         "calls.py",
-        "cluster.loop.time() + timeout",
-        "cluster.loop.time() + 5 * timeout",
+        "monotonic() + seconds",
+        "monotonic() + 5 * seconds",
     ),
     Mutation(
         "the server is not told how long its caller waits",
         "healthy",
         "tells a timeout of 0 ms",
         "connection.py",
-        "method, request_id, timeout_ms, payload",
-        "method, request_id, 0, payload",
+        "method, request_id, timeout_ms)",
+        "method, request_id, 0)",
     ),
     Mutation(
         "a silent primary is waited for until the deadline",
         "hung-primary",
         "asked n2 set 1: 0 requests",
         "writes.py",
-        "is_silent = last.patience_end == math.inf",
+        "is_silent = last.is_silent",
         "is_silent = False",
     ),
     Mutation(
@@ -105,7 +105,7 @@ MUTATIONS = [
         "retry-budget",
         "asked n1 get 2..210",
         "reads.py",
-        "not self._cluster.budget.withdraw()",
+        "not self._pay_for_retry(candidate)",
         "False",
     ),
     Mutation(
@@ -113,7 +113,7 @@ MUTATIONS = [
         "retry-budget",
         "asked n1 set 1..50",
         "writes.py",
-        "error.is_unsent or self._cluster.budget.withdraw()",
+        "error.is_unsent or self.budget.withdraw()",
         "True",
     ),
     # Routing
@@ -137,7 +137,7 @@ MUTATIONS = [
         "the view in an error is ignored",
         "redirect",
         "asked n2 get 1: 0 requests",
-        "cluster.py",
+        "links.py",
         "if error.view is not None:",
         "if False:",
     ),
@@ -171,11 +171,10 @@ MUTATIONS = [
         "missing-is-an-answer",
         'reply (nil): the reply is "v"',
         "reads.py",
-        "return Done(decoded(kv_pb2.GetResponse, payload))",
-        "response = decoded(kv_pb2.GetResponse, payload)\n"
-        "        if not response.was_found:\n"
-        '            raise ReplicaError(StatusCode.NOT_FOUND, "no such key")\n'
-        "        return Done(response)",
+        "if type(answer.outcome) is bytes:",
+        'if answer.outcome == b"":\n'
+        '        answer.outcome = ReplicaError(StatusCode.NOT_FOUND, "no such key")\n'
+        "    if type(answer.outcome) is bytes:",
     ),
     Mutation(
         "an invalid read goes to every replica",
@@ -190,8 +189,8 @@ MUTATIONS = [
         "hung-replica",
         "asked others get 1: 0 requests",
         "reads.py",
-        "if is_waiting and now < self._more_at:\n            return Wait(self._more_at)",
-        "if is_waiting:\n            return Wait()",
+        "if now < more_at:\n                return Wait(more_at)",
+        "return Wait()",
     ),
     # Writes
     Mutation(
@@ -208,7 +207,7 @@ MUTATIONS = [
         "calls 1: 2 call ids",
         "writes.py",
         "self._request.view = view",
-        "self._request.view = view\n        self._request.call.CopyFrom(self._series.begin())",
+        "self._request.view = view\n        self._series.begin(self._request.call)",
     ),
     Mutation(
         "a call is never closed",
@@ -270,9 +269,9 @@ MUTATIONS = [
         "the condition is not sent",
         "conditional-write",
         'reply (exists): the reply is "OK"',
-        "writes.py",
-        "if_absent=self.if_absent",
-        "if_absent=False",
+        "operations.py",
+        "return given[0] if given else None",
+        "return None",
     ),
     Mutation(
         "a write is repeated after a final error",

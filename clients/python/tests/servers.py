@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
+import signal
 import socket
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
+
+import pytest
 
 BINARY = os.environ.get("SHARDKV_BINARY")
 
@@ -22,7 +27,9 @@ class RealCluster:
         """The servers keep what they share in there."""
         self.options: dict[str, list[str]] = {}
         """Of each node's server."""
-        self.ports = free_ports(nodes)
+        self._reservations = [reserved_port() for _ in range(nodes)]
+        self.ports: list[int] = [each.getsockname()[1] for each in self._reservations]
+        self.url = "shardkv://" + ",".join(f"127.0.0.1:{port}" for port in self.ports)
         self.names = [f"n{number}" for number in range(1, nodes + 1)]
         self._servers: dict[str, subprocess.Popen[bytes]] = {}
 
@@ -32,6 +39,7 @@ class RealCluster:
         }
         document = {
             "numShards": len(shards),
+            "hashTags": True,
             "nodes": nodes,
             "shards": {str(number): members for number, members in enumerate(shards, 1)},
         }
@@ -59,18 +67,34 @@ class RealCluster:
     def stop(self) -> None:
         for name in list(self._servers):
             self.kill(name)
+        for each in self._reservations:
+            each.close()
+
+    def hang(self, name: str) -> None:
+        self._servers[name].send_signal(signal.SIGSTOP)
 
     def shell(self, program: list[str], lines: bytes, *options: str) -> bytes:
         command = [*program, "shell", "--shardmap", str(self.path), *options]
         return subprocess.run(command, input=lines, capture_output=True, timeout=60, env=self.environment).stdout
 
 
-def free_ports(count: int) -> list[int]:
-    sockets = [socket.socket() for _ in range(count)]
+def reserved_port() -> socket.socket:
+    """While it is open, the system gives its port to nobody else. A server can listen there, also after a restart."""
+    reservation = socket.socket()
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind(("127.0.0.1", 0))
+    return reservation
+
+
+@contextlib.contextmanager
+def three_servers(folder: Path) -> Iterator[RealCluster]:
+    """With four shards on all of them."""
+    if not BINARY:
+        pytest.skip("SHARDKV_BINARY does not name the server's program")
+    cluster = RealCluster(folder, 3)
+    cluster.write_map(*[cluster.names] * 4)
     try:
-        for each in sockets:
-            each.bind(("127.0.0.1", 0))
-        return [each.getsockname()[1] for each in sockets]
+        cluster.start()
+        yield cluster
     finally:
-        for each in sockets:
-            each.close()
+        cluster.stop()

@@ -11,13 +11,18 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fakes import EVERY_CALL, FakeCluster, patient
+from fakes import EVERY_CALL, WRITES, FakeCluster, patient
 
-from shardkv import AsyncClient, Client, InvalidArgumentError, Options, ShardKVError, ShardMapError, StatusCode
+from shardkv import AsyncClient, Client, Do, If, InvalidArgumentError, Options, ShardKVError, ShardMapError, StatusCode
 from shardkv.arguments import LONGEST_SECONDS, data, seconds
 from shardkv.frames import Method
 
 Call = tuple[str, tuple[Any, ...], dict[str, Any]]
+
+
+WRONG_URLS = (
+    "redis://h:1 shardkv:// shardkv://h:1, shardkv://u:p@h:1 shardkv://h:1/0 shardkv://h?a shardkv://h:0".split()
+)
 
 
 def released() -> memoryview:
@@ -36,8 +41,9 @@ def named(*names: str) -> list[Call]:
     return [call for call in CALLS if call[0] in names]
 
 
-WITH_TTL = named("set", "set_if_absent", "compare_and_set", "increment", "set_many")
-WITH_VERSION = named("set", "delete")
+WITH_TTL = named("set", "set_if_absent", "compare_and_set", "get_and_set", "increment", "set_many")
+WITH_VERSION = named("set", "delete", "touch")
+WITH_DURABILITY = [call for call in CALLS if call[0] not in ("get", "get_entry", "get_many", "exists")]
 
 
 def with_option(calls: list[Call], name: str, *values: Any) -> list[Call]:
@@ -62,10 +68,18 @@ WRONG_TYPES: list[Call] = [
     *(("increment", ("key", by), {}) for by in (None, 1.0, "1", True, decimal.Decimal(1))),
     *with_argument(MANY_KEYS, 0, "key", b"key", None, 5, [None], [5]),
     *with_argument(named("set_many"), 0, "key", None, [("a", "b")], {"a": None}, {5: "a"}, {"a": 5}),
-    *with_option(CALLS, "timeout", "1", b"1", True, [1], datetime.timedelta(1), 1j),
-    *with_option(named("set", "delete"), "durability", True, b"durable", 1),
-    *with_option(WITH_TTL, "ttl", "1", b"1", True, [1], datetime.timedelta(1), 1j),
+    *with_option(CALLS, "timeout", "1", b"1", True, [1], 1j),
+    *with_option(WITH_DURABILITY, "durability", True, b"durable", 1),
+    *with_option(WITH_TTL, "ttl", "1", b"1", True, [1], 1j),
     *with_option(WITH_VERSION, "if_version", None),
+    *with_option(WITH_VERSION, "if_value", None, 5),
+    *(call for name in ("keep_ttl", "if_absent", "if_present") for call in with_option(named("set"), name, 1, None)),
+    *with_option(named("increment"), "limit", 1.5, "1"),
+    ("transact", (If.absent("key"),), {}),
+    ("transact", ([Do.get("key")],), {}),
+    ("transact", (), {"then": Do.get("key")}),
+    ("transact", (), {"otherwise": ["key"]}),
+    ("watch", ("key",), {"after": None}),
     *with_option(WITH_VERSION, "if_version", "5", (1, 2), 1.5, True),
 ]
 WRONG_VALUES: list[Call] = [
@@ -76,7 +90,11 @@ WRONG_VALUES: list[Call] = [
     *with_option(CALLS, "timeout", math.nan, decimal.Decimal("sNaN")),
     *with_option(WITH_TTL, "ttl", 0, 0.0, -1, -0.001, math.nan, -math.inf, decimal.Decimal("sNaN")),
     *with_option(WITH_VERSION, "if_version", 0, -1, 2**64),
-    *with_option(named("set", "delete"), "durability", "", "DURABLE", "of_server"),
+    *with_option(WITH_TTL, "ttl", datetime.timedelta(0), datetime.timedelta(-1)),
+    ("set", ("key", "1"), {"if_absent": True, "if_value": "0"}),
+    ("transact", (), {}),
+    ("watch", ("",), {}),
+    *with_option(WITH_DURABILITY, "durability", "", "DURABLE", "of_server"),
 ]
 
 
@@ -97,7 +115,7 @@ async def test_what_is_wrong_is_refused_and_nothing_is_sent(
                 await getattr(client, name)(*arguments, **options)
                 pytest.fail(f"{name}{arguments} {options}")
         await asyncio.to_thread(session)
-    assert not cluster.requests(Method.GET, Method.SET, Method.DELETE)
+    assert not cluster.requests(Method.GET, *WRITES)
 
 
 async def test_whatever_has_bytes_is_stored(cluster: FakeCluster) -> None:
@@ -120,6 +138,10 @@ async def test_times_may_be_any_number(cluster: FakeCluster) -> None:
             await client.set("key", "value", timeout=timeout, ttl=timeout)  # type: ignore[arg-type]
             assert await client.get("key", timeout=timeout) == b"value"  # type: ignore[arg-type]
             assert await client.get_many(["key"], timeout=timeout)  # type: ignore[arg-type]
+        await client.set("key", "value", ttl=datetime.timedelta(days=2), timeout=datetime.timedelta(minutes=1))
+    last = cluster.requests(Method.SET)[-1]
+    assert last.message.ttl_ms == 2 * 86_400_000 and 30_000 < last.timeout_ms <= 60_000
+    assert Options(timeout=datetime.timedelta(seconds=2)).timeout == 2  # type: ignore[arg-type]
     assert seconds("timeout", math.inf) == LONGEST_SECONDS
 
 
@@ -130,7 +152,7 @@ async def test_no_time_left_is_a_passed_deadline_and_nothing_is_sent(cluster: Fa
                 with pytest.raises(ShardKVError) as caught:
                     await getattr(client, name)(*arguments, timeout=timeout)
                 assert caught.value.code is StatusCode.DEADLINE_EXCEEDED and not caught.value.is_indeterminate
-    assert not cluster.requests(Method.GET, Method.SET, Method.DELETE)
+    assert not cluster.requests(Method.GET, *WRITES)
 
 
 def test_more_than_any_server_takes_is_refused_at_once() -> None:
@@ -141,17 +163,17 @@ def test_more_than_any_server_takes_is_refused_at_once() -> None:
 @pytest.mark.parametrize(
     "arguments, kind",
     [
-        ({}, ValueError),
-        ({"shard_map": "map.json", "nodes": ["h:1"]}, ValueError),
-        ({"shard_map": 5}, TypeError),
-        *(({"shard_map": path}, ShardMapError) for path in ("", "/", "a\0b", "\ud800")),
-        ({"shard_map": b"map.json"}, TypeError),
+        *(({"cluster": url}, ValueError) for url in WRONG_URLS),
+        ({"cluster": "map.json", "nodes": ["h:1"]}, ValueError),
+        ({"cluster": 5}, TypeError),
+        *(({"cluster": path}, ShardMapError) for path in ("", "/", "a\0b", "\ud800")),
+        ({"cluster": b"map.json"}, TypeError),
         ({"nodes": "127.0.0.1:9000"}, TypeError),
         ({"nodes": 9000}, TypeError),
         ({"nodes": None}, TypeError),
         *(({"nodes": [node]}, ValueError) for node in ("", "host", "host:0", "host:65536", ":9000", "host:٣")),
         ({"nodes": [("127.0.0.1", 9000)]}, TypeError),
-        ({"shard_map": "map.json", "options": {"timeout": 1}}, TypeError),
+        ({"cluster": "map.json", "options": {"timeout": 1}}, TypeError),
     ],
 )
 def test_what_a_client_is_made_of(arguments: dict[str, Any], kind: type[Exception]) -> None:
@@ -206,7 +228,7 @@ async def test_the_map_is_found_after_the_process_has_changed_its_folder(
 ) -> None:
     async with cluster:
         monkeypatch.chdir(cluster.path.parent)
-        client = AsyncClient(cluster.path.name)
+        client = AsyncClient(cluster.path.name, options=patient())
         monkeypatch.chdir("/")
         async with client:
             assert await client.get("key") is None

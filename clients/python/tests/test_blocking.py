@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import threading
-from pathlib import Path
 
 import pytest
-from fakes import FakeCluster, Refusal, Request, always, eventually, patient
+from fakes import EVERY_CALL, FakeCluster, Refusal, Request, always, eventually, patient
+from programs import play
 
-from shardkv import AsyncClient, BatchError, Client, ShardKVError, ShardMapError, StatusCode
-from shardkv.frames import Method
+from shardkv import AsyncClient, BatchError, Client, ShardKVError, StatusCode
+from shardkv.frames import Frame, FrameType, Method
 
 
 async def test_threads_share_a_client(cluster: FakeCluster) -> None:
@@ -46,11 +47,46 @@ async def test_errors_are_those_of_the_call(cluster: FakeCluster) -> None:
         await asyncio.to_thread(session)
 
 
-def test_a_client_that_cannot_start_leaves_no_thread(tmp_path: Path) -> None:
-    before = threading.active_count()
-    with pytest.raises(ShardMapError):
-        Client(tmp_path / "missing.json")
-    assert threading.active_count() == before
+async def test_a_call_runs_in_its_callers_thread_and_threads_reuse_connections(cluster: FakeCluster) -> None:
+    async with cluster:
+        lines = await play(
+            """
+            import sys, threading
+            from shardkv import Client
+            with Client(sys.argv[1], options=PATIENT) as client:
+                for _ in range(5):
+                    thread = threading.Thread(target=client.set, args=("key", "value"))
+                    thread.start()
+                    thread.join()
+                print(client.get("key"), threading.active_count())
+            """,
+            cluster,
+        )
+    assert lines == ["b'value' 1"]
+    assert cluster["n1"].greetings == 1
+
+
+async def test_a_call_after_a_rest_finds_the_new_map_and_no_closed_connection(cluster: FakeCluster) -> None:
+    options = patient(retry_ratio=0, retry_floor=0)
+    async with cluster:
+        with Client(cluster.path, options=options) as client:
+            await asyncio.to_thread(client.set, "key", "value")
+            for node in cluster.nodes.values():
+                node.push(Frame(FrameType.GOAWAY, code=StatusCode.UNAVAILABLE))
+            cluster.write_map(["n1", "n2"])
+            await eventually(lambda: client.shard_map.members(1) == ("n1", "n2"))
+            await eventually(lambda: client.shard_map is not None and not cluster["n1"].has_connections)
+            await asyncio.to_thread(client.set, "key", "again")
+    assert len(cluster.requests(Method.SET)) == 2
+
+
+def test_both_clients_have_the_same_calls() -> None:
+    def calls(kind: type) -> dict[str, object]:
+        functions = inspect.getmembers(kind, inspect.isfunction)
+        return {name: inspect.signature(each).parameters for name, each in functions if not name.startswith("_")}
+
+    assert calls(Client) == calls(AsyncClient)
+    assert set(calls(Client)) == {*EVERY_CALL, "transact", "scan", "watch", "lock", "close"}
 
 
 async def test_a_closed_client_says_so(cluster: FakeCluster) -> None:
@@ -76,12 +112,13 @@ async def test_many_keys(cluster: FakeCluster) -> None:
 
 async def test_only_so_many_keys_are_under_way_at_once(cluster: FakeCluster) -> None:
     under_way = most = 0
+    all_there = asyncio.Barrier(5)
 
     async def count(request: Request) -> bytes:
         nonlocal under_way, most
         under_way += 1
         most = max(most, under_way)
-        await asyncio.sleep(0.002)
+        await all_there.wait()
         under_way -= 1
         return b""
 

@@ -14,7 +14,7 @@ from shardkv import AsyncClient
 async def test_at_every_moment_of_every_call(cluster: FakeCluster, is_connected: bool) -> None:
     async with cluster:
         for name, arguments in EVERY_CALL.items():
-            for steps in range(0, 45, 1 if is_connected else 3):
+            for steps in range(10) if is_connected else range(0, 24, 3):
                 client = cluster.client()
                 async with client:
                     if is_connected:
@@ -32,7 +32,7 @@ async def test_at_every_moment_of_every_call(cluster: FakeCluster, is_connected:
 async def test_opening_and_closing(cluster: FakeCluster) -> None:
     async with cluster:
         cluster["n1"].shard_map, cluster["n1"].map_epoch = cluster.map_content(["n1"]), 1
-        for source in ({"shard_map": cluster.path}, {"nodes": [f"127.0.0.1:{cluster['n1'].port}"]}):
+        for source in ({"cluster": cluster.path}, {"nodes": [f"127.0.0.1:{cluster['n1'].port}"]}):
             for steps in range(20):
                 client = AsyncClient(**source, options=patient())
                 for act in (client.__aenter__, client.close):

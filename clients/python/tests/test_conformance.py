@@ -12,7 +12,8 @@ from google.protobuf.message import DecodeError, Message
 
 from shardkv import Reason, ShardMapError, StatusCode, kv_pb2
 from shardkv.frames import HEADER_BYTES, PREFACE, Frame, FrameParser, FrameType, Method
-from shardkv.hashing import fnv1, shard_of
+from shardkv.hashing import fnv1, shard_of, tag_of
+from shardkv.reads import get_request
 from shardkv.replica_errors import ReplicaError
 from shardkv.shard_map_reader import parse_shard_map
 
@@ -24,11 +25,8 @@ def load(name: str) -> Any:
 
 
 def one_frame(data: str) -> Frame:
-    parser = FrameParser(1 << 30)
-    parser.feed(bytes.fromhex(data))
-    frame = parser.next()
-    assert frame and parser.next() is None
-    return frame
+    (fields,) = FrameParser(1 << 30).feed(bytes.fromhex(data))
+    return Frame(*fields)
 
 
 def message_of(name: str, fields: dict[str, Any]) -> Message:
@@ -125,6 +123,15 @@ def test_keys() -> None:
         key = bytes.fromhex(vector["key"])
         assert fnv1(key) == vector["hash"]
         assert [shard_of(key, count) for count in vectors["shard_counts"]] == vector["shards"]
+        assert kv_pb2.GetRequest(key=key).SerializeToString() == get_request(key) or not key
+
+
+def test_hash_tags() -> None:
+    vectors = load("keys.json")
+    for vector in vectors["tagged_keys"]:
+        key = bytes.fromhex(vector["key"])
+        assert tag_of(key).hex() == vector["tag"]
+        assert [shard_of(key, count, hash_tags=True) for count in vectors["shard_counts"]] == vector["shards"]
 
 
 def content(vector: Any) -> bytes:
@@ -136,6 +143,7 @@ def test_valid_maps(vector: Any) -> None:
     shard_map = parse_shard_map(content(vector))
     expected = vector["map"]
     assert shard_map.num_shards == expected["num_shards"]
+    assert shard_map.hash_tags == expected["hash_tags"]
     assert shard_map.epoch == (None if expected["epoch"] is None else int(expected["epoch"]))
     assert {name: address._asdict() for name, address in shard_map.nodes.items()} == {
         name: {"host": node["address"], "port": node["port"]} for name, node in expected["nodes"].items()

@@ -5,41 +5,49 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from fakes import FakeCluster, FakeNode, Request, eventually, hello
+from fakes import FakeCluster, FakeNode, Request, eventually, exchange, hello, patient
 
-from shardkv import Options, Reason, ShardKVError, StatusCode, kv_pb2
-from shardkv.connections import NodeConnections
+from shardkv import Reason, ShardKVError, ShardMap, StatusCode, connections, kv_pb2
+from shardkv.cluster import Cluster
 from shardkv.frames import ACKNOWLEDGEMENT, Frame, FrameType, Method
+from shardkv.map_sources import MapServers
 from shardkv.replica_errors import ReplicaError
+from shardkv.sessions import AsyncioLink
 from shardkv.shard_map import Address
 
 
-class Fixture:
-    """Connections to one fake node."""
+class NoMaps(MapServers):
+    def look(self, link: object) -> None:
+        pass
 
-    def __init__(self, connect_timeout: float = 5) -> None:
+
+class Fixture:
+    """A link to one fake node."""
+
+    def __init__(self, connect_timeout: float = 30) -> None:
         self.node = FakeNode("n1")
-        self.greetings: list[kv_pb2.Hello] = []
-        self.connections = NodeConnections(
-            lambda _, hello: self.greetings.append(hello), Options(connect_timeout=connect_timeout)
-        )
+        self.link = AsyncioLink(Cluster(patient(connect_timeout=connect_timeout)), NoMaps([]))
 
     async def __aenter__(self) -> Fixture:
         await self.node.start()
-        self.connections.follow({"n1": Address("127.0.0.1", self.node.port)})
+        self.follow(self.node)
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await asyncio.gather(*self.connections.end(), return_exceptions=True)
-        await self.node.stop()
+        self.link.close()
+        await self.node.close()
 
-    async def get(self, key: bytes = b"key", timeout: float = 5) -> kv_pb2.GetResponse:
+    def follow(self, node: FakeNode) -> None:
+        self.link.cluster.follow(ShardMap(1, {"n1": Address("127.0.0.1", node.port)}, {}), 1)
+        self.link.notice_changes()
+
+    async def get(self, key: bytes = b"key") -> kv_pb2.GetResponse:
         request = kv_pb2.GetRequest(key=key).SerializeToString()
-        return kv_pb2.GetResponse.FromString(await self.connections.start("n1", Method.GET, request, timeout))
+        return kv_pb2.GetResponse.FromString(await exchange(self.link, "n1", Method.GET, request))
 
-    async def error(self, key: bytes = b"key", timeout: float = 5) -> ReplicaError:
+    async def error(self, key: bytes = b"key") -> ReplicaError:
         with pytest.raises(ReplicaError) as caught:
-            await self.get(key, timeout)
+            await self.get(key)
         return caught.value
 
 
@@ -63,7 +71,7 @@ async def test_answers_come_in_any_order() -> None:
         calls = [asyncio.create_task(fixture.get(b"%d" % number)) for number in range(20)]
         released[19].set()
         assert [(await call).value for call in calls] == [b"%d" % number for number in range(20)]
-        assert len(fixture.greetings) == 1
+        assert fixture.node.greetings == 1
         assert len({request.request_id for request in fixture.node.requests}) == 20
 
 
@@ -79,12 +87,8 @@ async def test_nothing_leaves_before_hello() -> None:
 async def test_what_was_sent_and_not_answered_may_have_executed() -> None:
     async with Fixture() as fixture:
         fixture.node.script = lambda request: asyncio.sleep(0, None)
-        # So that the short time is not spent on connecting.
-        await fixture.connections.connect("n1", 5)
-        error = await fixture.error(timeout=0.05)
-        assert (error.code, error.reason) == (StatusCode.DEADLINE_EXCEEDED, Reason.INDETERMINATE)
         call = asyncio.create_task(fixture.error())
-        await eventually(lambda: len(fixture.node.requests) >= 2)
+        await eventually(lambda: len(fixture.node.requests) >= 1)
         await fixture.node.stop()
         assert (await call).reason is Reason.INDETERMINATE
 
@@ -102,7 +106,7 @@ async def test_after_goaway_new_requests_take_another_connection_and_old_ones_ge
         call = asyncio.create_task(fixture.get(b"slow"))
         await eventually(lambda: bool(fixture.node.requests))
         fixture.node.push(Frame(FrameType.GOAWAY, code=StatusCode.UNAVAILABLE | Reason.DRAINING << 8))
-        while len(fixture.greetings) < 2:
+        while fixture.node.greetings < 2:
             assert (await fixture.get(b"key")).value == b"key"
         release.set()
         assert (await call).value == b"slow"
@@ -117,12 +121,12 @@ async def test_frames_and_answers_that_nobody_waits_for_are_skipped() -> None:
         fixture.node.push(Frame(FrameType.PING, ACKNOWLEDGEMENT, request_id=1))
         fixture.node.push(Frame(FrameType.PING, request_id=77))
         assert (await fixture.get(b"again")).value == b"again"
-        assert len(fixture.greetings) == 1
+        assert fixture.node.greetings == 1
 
 
 async def test_a_request_beyond_the_servers_limit_is_not_sent() -> None:
     async with Fixture() as fixture:
-        fixture.node.hello = hello(max_payload_bytes=100)
+        fixture.node.hello = hello(node="n1", max_payload_bytes=100)
         error = await fixture.error(bytes(200))
         assert error.reason is Reason.TOO_LARGE
         assert not fixture.node.requests
@@ -130,13 +134,13 @@ async def test_a_request_beyond_the_servers_limit_is_not_sent() -> None:
 
 async def test_a_frame_beyond_the_servers_own_limit_ends_the_connection() -> None:
     async with Fixture() as fixture:
-        fixture.node.hello = hello(max_payload_bytes=100)
+        fixture.node.hello = hello(node="n1", max_payload_bytes=100)
         fixture.node.script = lambda request: asyncio.sleep(0, bytes(101))
         error = await fixture.error()
         assert error.may_have_executed
         fixture.node.script = echo
         assert (await fixture.get()).was_found
-        assert len(fixture.greetings) == 2
+        assert fixture.node.greetings == 2
 
 
 async def test_a_payload_that_is_no_message_is_an_error(cluster: FakeCluster) -> None:
@@ -149,7 +153,8 @@ async def test_a_payload_that_is_no_message_is_an_error(cluster: FakeCluster) ->
             assert {failure.code for failure in caught.value.replica_failures} == {StatusCode.INTERNAL}
 
 
-async def test_a_node_that_refuses_is_not_tried_by_every_call() -> None:
+async def test_a_node_that_refuses_is_not_tried_by_every_call(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connections, "FIRST_PAUSE", 600)
     async with Fixture() as fixture:
         await fixture.node.stop()
         first, second = await fixture.error(), await fixture.error()
@@ -163,7 +168,7 @@ async def test_callers_share_one_attempt_to_connect_and_one_who_leaves_does_not_
         await asyncio.sleep(0)
         calls[0].cancel()
         assert [(await call).was_found for call in calls[1:]] == [True] * 9
-        assert len(fixture.greetings) == 1
+        assert fixture.node.greetings == 1
 
 
 async def test_a_node_that_moves_gets_a_new_connection() -> None:
@@ -173,7 +178,7 @@ async def test_a_node_that_moves_gets_a_new_connection() -> None:
         other = FakeNode("n1")
         await other.start()
         other.script = echo
-        fixture.connections.follow({"n1": Address("127.0.0.1", other.port)})
+        fixture.follow(other)
         await fixture.get()
         assert len(other.requests) == 1
-        await other.stop()
+        await other.close()

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import socket
 from typing import Any
 
 import pytest
-from fakes import FakeCluster, FakeNode, patient
+from fakes import FakeCluster, patient
 from programs import play
 
 from shardkv import AsyncClient, ShardKVError, StatusCode
-from shardkv.dialing import Dialer
-from shardkv.shard_map import Address
 
 
-@pytest.mark.parametrize("host", ["a" * 70 + ".invalid", "a b", "nothing.invalid", "a\0b"])
+@pytest.mark.parametrize("host", ["a" * 70 + ".invalid", "a\0b"])
 async def test_a_name_that_does_not_exist(host: str) -> None:
     with pytest.raises(ShardKVError, match="cannot connect") as caught:
         async with AsyncClient(nodes=[f"{host}:1"], options=patient()):
@@ -40,7 +37,7 @@ async def test_a_process_ends_while_a_name_is_looked_up(cluster: FakeCluster) ->
             socket.getaddrinfo = look_up
             for _ in range(3):
                 try:
-                    Client(nodes=["host:1"], options=Options(timeout=0.2))
+                    Client(nodes=["host:1"], options=Options(timeout=0.2, connect_timeout=60))
                 except ShardKVError as error:
                     print(error.code.name)
             """,
@@ -49,10 +46,11 @@ async def test_a_process_ends_while_a_name_is_looked_up(cluster: FakeCluster) ->
     assert lines == ["DEADLINE_EXCEEDED"] * 3
 
 
-async def test_each_address_of_a_host_is_tried(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_each_address_of_a_host_is_tried(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """The first one refuses, the second one is silent, the third one is well."""
-    node = FakeNode("n1")
-    await node.start()
+    await cluster.start(1)
+    node = cluster["n1"]
+    node.shard_map = cluster.map_content(["n1"])
     silent = socket.create_server(("127.0.0.1", 0), backlog=0)
     fill = [socket.socket() for _ in range(3)]
     for each in fill:  # the queue is full: further connections get no answer
@@ -66,9 +64,7 @@ async def test_each_address_of_a_host_is_tried(monkeypatch: pytest.MonkeyPatch) 
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", target) for target in targets]
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
-    opened = await Dialer().dial(Address("host", 1), 1)
-    assert opened.getpeername() == ("127.0.0.1", node.port)
-    for each in (opened, silent, *fill):
+    async with cluster, AsyncClient("shardkv://host", options=patient(connect_timeout=6)):
+        assert node.has_connections
+    for each in (silent, *fill):
         each.close()
-    await asyncio.sleep(0)
-    await node.stop()

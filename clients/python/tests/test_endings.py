@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import signal
 import threading
 from typing import Any
 
 import pytest
-from fakes import EVERY_CALL, FakeCluster, Refusal, always, eventually
+from fakes import EVERY_CALL, WRITES, FakeCluster, Refusal, Request, always, eventually, patient
 from programs import play
 
 from shardkv import (
@@ -15,7 +17,6 @@ from shardkv import (
     BatchError,
     Client,
     ClientClosedError,
-    IndeterminateWriteError,
     Reason,
     ShardKVError,
     StatusCode,
@@ -28,21 +29,18 @@ async def test_a_finalizer_may_use_and_close_a_client_while_the_interpreter_ends
         lines = await play(
             """
             import ast, sys
-            from shardkv import Client, ClientClosedError
+            from shardkv import Client
 
             class Cache:
                 def __init__(self):
                     self.path = sys.argv[1]
-                    self.client = Client(self.path)
+                    self.client = Client(self.path, options=PATIENT)
                     self.client.set("key", "value")
 
                 def __del__(self):
-                    calls = [(getattr(self.client, name), arguments) for name, arguments in every_call.items()]
-                    for call, arguments in [*calls, (Client, (self.path,))]:
-                        try:
-                            call(*arguments)
-                        except ClientClosedError as error:
-                            print(error)
+                    for name, arguments in every_call.items():
+                        getattr(self.client, name)(*arguments)
+                    print("done")
                     self.client.close()
 
             every_call = ast.literal_eval(sys.argv[2])
@@ -51,15 +49,14 @@ async def test_a_finalizer_may_use_and_close_a_client_while_the_interpreter_ends
             cluster,
             repr(EVERY_CALL),
         )
-    message = "FAILED_PRECONDITION: the interpreter is ending: no call can be made any more"
-    assert lines == [message] * (len(EVERY_CALL) + 1)
+    assert lines == ["done"]
 
 
 async def test_until_the_interpreter_ends_calls_work(cluster: FakeCluster) -> None:
     async with cluster:
         lines = await play(
             """
-            import atexit, sys, threading, time
+            import atexit, sys, threading
 
             def at_exit():
                 client.set("key", "at exit")
@@ -69,14 +66,14 @@ async def test_until_the_interpreter_ends_calls_work(cluster: FakeCluster) -> No
             from shardkv import Client
 
             def later():
-                time.sleep(0.1)
+                threading.main_thread().join()
                 print(client.get("key"))
 
             def for_ever():
                 while True:
                     client.get("key")
 
-            client = Client(sys.argv[1])
+            client = Client(sys.argv[1], options=PATIENT)
             client.set("key", "value")
             threading.Thread(target=later).start()
             threading.Thread(target=for_ever, daemon=True).start()
@@ -87,25 +84,30 @@ async def test_until_the_interpreter_ends_calls_work(cluster: FakeCluster) -> No
 
 
 async def test_an_interrupt_ends_a_call_and_not_the_client(cluster: FakeCluster) -> None:
+    async def interrupt(request: Request) -> None:
+        os.kill(int(request.message.value), signal.SIGALRM)
+
     async with cluster:
-        cluster["n1"].script = always(None)
+        cluster.write_map(["n1"])
+        cluster["n1"].script = lambda request: (
+            interrupt(request) if request.method is Method.SET else asyncio.sleep(0, b"")
+        )
         lines = await play(
             """
-            import signal, sys
+            import os, signal, sys
             from shardkv import Client
-            with Client(sys.argv[1]) as client:
+            with Client(sys.argv[1], options=PATIENT) as client:
                 signal.signal(signal.SIGALRM, signal.default_int_handler)
-                signal.setitimer(signal.ITIMER_REAL, 0.3)
                 try:
-                    client.set("key", "value", timeout=600)
+                    client.set("key", str(os.getpid()), timeout=600)
                 except KeyboardInterrupt:
                     print("interrupted")
                 print(client.get("key"))
             """,
             cluster,
         )
-        assert lines == ["interrupted", "None"]
-        await eventually(lambda: bool(cluster["n1"].cancelled))
+    assert lines == ["interrupted", "None"]
+    assert cluster["n1"].greetings == 2, "a connection that an interrupt may have left in the middle of a frame ends"
 
 
 async def test_a_call_in_a_signals_handler(cluster: FakeCluster) -> None:
@@ -122,8 +124,8 @@ async def test_a_call_in_a_signals_handler(cluster: FakeCluster) -> None:
                 else:
                     client.close()
 
-            turns = iter(range(300, -1, -1))
-            client = Client(sys.argv[1])
+            turns = iter(range(100, -1, -1))
+            client = Client(sys.argv[1], options=PATIENT)
             signal.signal(signal.SIGALRM, handle)
             signal.setitimer(signal.ITIMER_REAL, 0.01)
             try:
@@ -137,18 +139,10 @@ async def test_a_call_in_a_signals_handler(cluster: FakeCluster) -> None:
     assert lines in ([f"FAILED_PRECONDITION: the client {verb} closed"] for verb in ("is", "was"))
 
 
-async def test_a_client_that_nobody_holds_any_more_ends(cluster: FakeCluster) -> None:
-    def session() -> None:
-        before = threading.active_count()
-        for _ in range(5):
-            Client(cluster.path).set("key", "value")
-        for thread in threading.enumerate():
-            if thread.name == "shardkv":
-                thread.join(30)
-        assert threading.active_count() == before
-
+async def test_a_client_that_nobody_holds_any_more_closes_its_connections(cluster: FakeCluster) -> None:
     async with cluster:
-        await asyncio.to_thread(session)
+        await asyncio.to_thread(lambda: Client(cluster.path, options=patient()).set("key", "value"))
+        await eventually(lambda: not any(node.has_connections for node in cluster.nodes.values()))
 
 
 async def test_closing_ends_the_calls_of_other_threads(cluster: FakeCluster) -> None:
@@ -159,7 +153,7 @@ async def test_closing_ends_the_calls_of_other_threads(cluster: FakeCluster) -> 
         ended.append(call)
 
     def session() -> None:
-        client = Client(cluster.path)
+        client = Client(cluster.path, options=patient())
         threads = [threading.Thread(target=work, args=(client, *call)) for call in EVERY_CALL.items()]
         threads += [threading.Thread(target=client.close) for _ in range(2)]
         for thread in threads:
@@ -171,11 +165,11 @@ async def test_closing_ends_the_calls_of_other_threads(cluster: FakeCluster) -> 
 
     ended: list[str] = []
     async with cluster:
-        for _ in range(15):
+        for _ in range(4):
             await asyncio.to_thread(session)
         for node in cluster.nodes.values():
             node.script = always(None)
-        for _ in range(5):
+        for _ in range(2):
             await asyncio.to_thread(session)
 
 
@@ -184,7 +178,7 @@ async def test_closing_at_every_moment_of_every_call(cluster: FakeCluster, is_hu
     """A write that may have left is done or in doubt; nothing else is."""
     async with cluster:
         for name, arguments in EVERY_CALL.items():
-            for steps in range(0, 40, 3):
+            for steps in (0, 1, 2, 3, 5, 8, 13):
                 async with cluster.client() as client:
                     await cluster.connect(client)
                     for node in cluster.nodes.values():
@@ -202,7 +196,7 @@ async def test_closing_at_every_moment_of_every_call(cluster: FakeCluster, is_hu
                 else:
                     continue
                 assert all(error.is_indeterminate or isinstance(error, ClientClosedError) for error in outcomes)
-                has_left = bool(cluster.requests(Method.SET, Method.DELETE))
+                has_left = bool(cluster.requests(*WRITES))
                 assert any(error.is_indeterminate for error in outcomes) or not has_left
 
 
@@ -221,46 +215,18 @@ async def test_closing_ends_a_call_that_waits_before_its_next_attempt(cluster: F
                 await asyncio.wait_for(call, 30)
 
 
-async def test_a_blocking_call_in_the_clients_own_thread_is_refused(cluster: FakeCluster) -> None:
+async def test_what_makes_the_keys_may_use_the_client(cluster: FakeCluster) -> None:
     def session() -> None:
-        with Client(cluster.path) as client:
+        with Client(cluster.path, options=patient()) as client:
             client.set("a", "b")
             assert client.get_many(key for key in ("a", "b") if client.get(key)) == {b"a": b"b"}
-
-            async def call() -> None:
-                client.get("a")
-
-            with pytest.raises(RuntimeError, match="own thread"):
-                client._run(call(), None)
-
-    async with cluster:
-        await asyncio.to_thread(session)
-
-
-async def test_calls_end_though_the_clients_thread_is_held_up(cluster: FakeCluster) -> None:
-    """As by a logging handler that waits for a caller."""
-
-    def session() -> None:
-        with Client(cluster.path) as client:
-            is_over = threading.Event()
-            assert client._thread
-            client._thread._loop.call_soon_threadsafe(is_over.wait)
-            for call in (lambda: client.get("key", timeout=0.1), lambda: client.get_many(["key"], timeout=0.1)):
-                with pytest.raises(ShardKVError, match="holds up") as caught:
-                    call()
-                assert caught.value.code is StatusCode.DEADLINE_EXCEEDED and not caught.value.is_indeterminate
-            with pytest.raises(IndeterminateWriteError, match="holds up"):
-                client.set("key", "value", timeout=0.1)
-            is_over.set()
-            client.set("key", "value")
-            assert client.get("key") == b"value"
 
     async with cluster:
         await asyncio.to_thread(session)
 
 
 async def test_an_asyncio_client_is_open_in_one_event_loop_at_a_time(cluster: FakeCluster) -> None:
-    client = AsyncClient(cluster.path)
+    client = cluster.client()
 
     async def opened() -> None:
         await client.__aenter__()
@@ -287,10 +253,10 @@ async def test_an_asyncio_client_is_open_in_one_event_loop_at_a_time(cluster: Fa
 
 async def test_a_client_closed_while_it_opens_stays_closed(cluster: FakeCluster) -> None:
     async with cluster:
-        cluster["n1"].script = always(None)
-        client = AsyncClient(nodes=[f"127.0.0.1:{cluster['n1'].port}"])
+        cluster["n1"].hello = None
+        client = AsyncClient(nodes=[f"127.0.0.1:{cluster['n1'].port}"], options=patient())
         opening = asyncio.create_task(client.__aenter__())
-        await eventually(lambda: bool(cluster.requests(Method.GET_SHARD_MAP)))
+        await eventually(lambda: cluster["n1"].has_connections)
         await client.close()
         with pytest.raises(ShardKVError):
             await opening

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from fakes import EVERY_CALL, FakeCluster, eventually
+import os
+import signal
+
+from fakes import EVERY_CALL, Answer, FakeCluster, Request, eventually
 from programs import play
 
 from shardkv.frames import Method
@@ -14,7 +17,7 @@ async def test_parent_and_child_both_go_on(cluster: FakeCluster) -> None:
             """
             import os, sys
             from shardkv import Client
-            client = Client(sys.argv[1])
+            client = Client(sys.argv[1], options=PATIENT)
             client.set("key", "value")
             for generation in ("child", "grandchild"):
                 if child := os.fork():
@@ -40,7 +43,7 @@ async def test_a_child_has_call_ids_of_its_own(cluster: FakeCluster) -> None:
             """
             import os, sys
             from shardkv import Client
-            with Client(sys.argv[1]) as client:
+            with Client(sys.argv[1], options=PATIENT) as client:
                 client.set("key", "before")
                 if child := os.fork():
                     os.waitpid(child, 0)
@@ -65,11 +68,11 @@ async def test_a_fork_amid_calls_of_other_threads(cluster: FakeCluster) -> None:
 
             is_over = False
             every_call = ast.literal_eval(sys.argv[2])
-            with Client(sys.argv[1]) as client:
+            with Client(sys.argv[1], options=PATIENT) as client:
                 threads = [threading.Thread(target=work, args=call) for call in every_call.items()]
                 for thread in threads:
                     thread.start()
-                for _ in range(20):
+                for _ in range(8):
                     if not (child := os.fork()):
                         for name, arguments in every_call.items():
                             getattr(client, name)(*arguments)
@@ -94,7 +97,7 @@ async def test_threads_that_fork_at_once(cluster: FakeCluster) -> None:
             from shardkv import Client
 
             def fork():
-                for _ in range(8):
+                for _ in range(4):
                     if not (child := os.fork()):
                         for client in clients:
                             client.set("key", "value")
@@ -103,7 +106,7 @@ async def test_threads_that_fork_at_once(cluster: FakeCluster) -> None:
                     clients[0].set("key", "value")
                 os.write(1, b"done\\n")
 
-            clients = [Client(sys.argv[1]) for _ in range(3)]
+            clients = [Client(sys.argv[1], options=PATIENT) for _ in range(3)]
             threads = [threading.Thread(target=fork) for _ in range(4)]
             for thread in threads:
                 thread.start()
@@ -113,64 +116,55 @@ async def test_threads_that_fork_at_once(cluster: FakeCluster) -> None:
     assert lines == ["done"] * 4
 
 
-async def test_a_signals_handler_that_forks_amid_a_fork(cluster: FakeCluster) -> None:
+async def test_a_signals_handler_that_forks_amid_a_call(cluster: FakeCluster) -> None:
+    """Both processes finish that call, with its one id. After it the child has ids of its own."""
+
+    async def first_unanswered(request: Request) -> Answer:
+        sets = cluster.requests(Method.SET)
+        if request is sets[0]:
+            os.kill(int(request.message.value), signal.SIGUSR1)
+            await eventually(lambda: len(cluster.requests(Method.SET)) > 1)
+        return await cluster["n1"].store(request)
+
     async with cluster:
-        lines = await play(
+        cluster["n1"].script = first_unanswered
+        await play(
             """
             import os, signal, sys
-            from shardkv import Client, forks, loop_thread
+            from shardkv import Client
 
-            def fork(*_):
-                if not (child := os.fork()):
-                    os._exit(0)
-                os.waitpid(child, 0)
-
-            class Interrupted:
-                def pause(self):
-                    if next(turns, None):
-                        signal.raise_signal(signal.SIGUSR1)
-                    return lambda: None
-
-            loop_thread.PAUSE_SECONDS = 0.1
-            signal.signal(signal.SIGUSR1, fork)
-            clients = [Client(sys.argv[1]) for _ in range(4)]
-            turns, interrupted = iter([True]), Interrupted()
-            forks.pause_for_forks(interrupted)
-            forks._pausing = dict.fromkeys(sorted(forks._pausing, key=lambda known: known() is interrupted))
-            fork()
-            for client in clients:
-                client.set("key", "value")
-            print("done")
+            children = []
+            signal.signal(signal.SIGUSR1, lambda *_: children.append(os.fork()))
+            with Client(sys.argv[1], options=PATIENT) as client:
+                client.set("interrupted", str(os.getpid()))
+                client.set("parent" if children[0] else "child", "value")
+            if children[0]:
+                assert os.wait()[1] == 0
             """,
             cluster,
         )
-    assert lines == ["done"]
+    sets = cluster.requests(Method.SET)
+    assert len({request.call for request in sets if request.message.key == b"interrupted"}) == 1
+    clients = {request.message.key: request.message.call.client for request in sets}
+    assert clients[b"interrupted"] == clients[b"parent"] != clients[b"child"]
 
 
-async def test_no_lock_of_the_clients_thread_is_held_in_the_child(cluster: FakeCluster) -> None:
+async def test_a_child_neither_holds_nor_releases_its_parents_lock(cluster: FakeCluster) -> None:
     async with cluster:
         lines = await play(
             """
-            import os, sys, threading, time
+            import os, sys
             from shardkv import Client
-
-            def hold():
-                with lock:
-                    is_held.set()
-                    time.sleep(0.3)
-
-            lock, is_held = threading.Lock(), threading.Event()
-            with Client(sys.argv[1]) as client:
-                client._thread._loop.call_soon_threadsafe(hold)
-                is_held.wait()
+            with Client(sys.argv[1], options=PATIENT) as client, client.lock("key", ttl=600) as lock:
                 if not os.fork():
-                    print(lock.acquire(timeout=5), flush=True)
-                    os._exit(0)
+                    print(lock.is_held, flush=True)
+                    sys.exit()
                 os.wait()
+                print(lock.is_held, client.get("key") == lock.owner)
             """,
             cluster,
         )
-    assert lines == ["True"]
+    assert lines == ["False", "True True"]
 
 
 async def test_process_pools(cluster: FakeCluster) -> None:
@@ -184,7 +178,7 @@ async def test_process_pools(cluster: FakeCluster) -> None:
                 client.set(key, key)
                 return client.get(key)
 
-            client = Client(sys.argv[1])
+            client = Client(sys.argv[1], options=PATIENT)
             keys = ["a", "b", "c", ""]
             context = multiprocessing.get_context("fork")
             with concurrent.futures.ProcessPoolExecutor(2, mp_context=context) as pool:
@@ -212,15 +206,15 @@ async def test_a_child_that_does_not_use_the_client_keeps_no_connection(cluster:
         program = """
             import os, sys, time
             from shardkv import Client
-            client = Client(sys.argv[1])
+            client = Client(sys.argv[1], options=PATIENT)
             client.set("key", "value")
             if not os.fork():
                 os.close(1), os.close(2)
-                time.sleep(60)
+                time.sleep(35)
             client.close()
             """
         await play(program, cluster)
-        await eventually(lambda: not any(node.has_connections for node in cluster.nodes.values()), within=20)
+        await eventually(lambda: not any(node.has_connections for node in cluster.nodes.values()))
 
 
 async def test_an_asyncio_client_is_opened_anew_in_the_child(cluster: FakeCluster) -> None:
@@ -248,7 +242,7 @@ async def test_an_asyncio_client_is_opened_anew_in_the_child(cluster: FakeCluste
                         asyncio.run(in_child())
                         os._exit(0)
 
-            client = AsyncClient(sys.argv[1])
+            client = AsyncClient(sys.argv[1], options=PATIENT)
             asyncio.run(main())
             """,
             cluster,

@@ -20,11 +20,7 @@ frames = st.builds(
 
 
 def parse(parser: FrameParser, data: bytes) -> list[Frame]:
-    parser.feed(data)
-    found = []
-    while frame := parser.next():
-        found.append(frame)
-    return found
+    return [Frame(*fields) for fields in parser.feed(data)]
 
 
 @given(st.lists(frames, max_size=10), st.lists(st.integers(1, 40), min_size=1))

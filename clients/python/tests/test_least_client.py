@@ -5,14 +5,13 @@ from __future__ import annotations
 import json
 import os
 import re
-import socket
 import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import pytest
+from servers import reserved_port
 
 pytestmark = pytest.mark.skipif(
     not os.environ.get("SHARDKV_BINARY"), reason="SHARDKV_BINARY does not name the server's program"
@@ -24,9 +23,8 @@ SHARDS = {"1": ["n1"], "2": ["n2"], "3": ["n2"]}
 @pytest.fixture(scope="module")
 def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
     """The first node's, of a cluster whose shards are partly elsewhere."""
-    with ExitStack() as stack:
-        probes = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(2)]
-        ports = [probe.getsockname()[1] for probe in probes]
+    reservations = [reserved_port() for _ in range(2)]
+    ports = [each.getsockname()[1] for each in reservations]
     nodes = {f"n{number}": {"address": "127.0.0.1", "port": port} for number, port in enumerate(ports, 1)}
     path = tmp_path_factory.mktemp("cluster") / "map.json"
     path.write_text(json.dumps({"numShards": len(SHARDS), "nodes": nodes, "shards": SHARDS}))
@@ -37,6 +35,8 @@ def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         assert "ready" in cluster.stdout.readline()
         yield ports[0]
         cluster.terminate()
+    for each in reservations:
+        each.close()
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +46,7 @@ def client(port: int) -> Iterator[Any]:
     assert code
     names: dict[str, Any] = {}
     exec(compile(code[1], "writing-a-client.md", "exec"), names)
-    client = names["Client"]("127.0.0.1", port)
+    client = names["Client"]("127.0.0.1", port, seconds=60)
     yield client
     for connection in client.connections.values():
         connection.input.close()

@@ -8,36 +8,41 @@ from fakes import FakeCluster, Request
 
 from shardkv import ShardKVError
 from shardkv.frames import Method
-from shardkv.liveness import IDLE_SECONDS, LOOK_SECONDS, PROBE_AFTER_SECONDS, SILENCE_SECONDS, Liveness, Step
+from shardkv.liveness import IDLE_SECONDS, PROBE_AFTER_SECONDS, SILENCE_SECONDS, Liveness, Step
+
+LOOK = 0.25
+"""Exact in binary."""
 
 
 def steps(liveness: Liveness, begin: float, end: float) -> dict[float, Step]:
     """What is to be done, and when."""
     found: dict[float, Step] = {}
-    for number in range(int((end - begin) / LOOK_SECONDS)):
-        now = begin + (number + 1) * LOOK_SECONDS
+    for number in range(int((end - begin) / LOOK)):
+        now = begin + (number + 1) * LOOK
         if (step := liveness.look(now)) is not Step.NOTHING:
             found[now] = step
-        if step is Step.PROBE:
-            liveness.sent(now)
         if step is Step.GIVE_UP:
             break
     return found
 
 
+def after_a_probe_at(time: float) -> dict[float, Step]:
+    return {time: Step.PROBE, time + 2 * LOOK: Step.SUSPECT, time + SILENCE_SECONDS: Step.GIVE_UP}
+
+
 def test_silence_while_an_answer_is_due_is_probed_once_and_then_final() -> None:
     liveness = Liveness(0)
     liveness.sent(0)
-    assert steps(liveness, 0, 20) == {PROBE_AFTER_SECONDS: Step.PROBE, SILENCE_SECONDS: Step.GIVE_UP}
+    assert steps(liveness, 0, 20) == after_a_probe_at(PROBE_AFTER_SECONDS)
 
 
 def test_calls_that_come_and_give_up_do_not_hide_the_silence() -> None:
     liveness = Liveness(0)
     found: dict[float, Step] = {}
-    for now in range(int(SILENCE_SECONDS)):
+    for now in range(int(PROBE_AFTER_SECONDS + SILENCE_SECONDS)):
         liveness.sent(now)
         found |= steps(liveness, now, now + 1)
-    assert found == {PROBE_AFTER_SECONDS: Step.PROBE, SILENCE_SECONDS: Step.GIVE_UP}
+    assert found == after_a_probe_at(PROBE_AFTER_SECONDS)
 
 
 def test_a_request_without_an_answer_on_a_connection_that_lives() -> None:
@@ -49,22 +54,22 @@ def test_a_request_without_an_answer_on_a_connection_that_lives() -> None:
 
 
 def test_an_idle_connection_is_probed_now_and_then() -> None:
-    assert steps(Liveness(0), 0, 100) == {IDLE_SECONDS: Step.PROBE, IDLE_SECONDS + SILENCE_SECONDS: Step.GIVE_UP}
+    assert steps(Liveness(0), 0, 100) == after_a_probe_at(IDLE_SECONDS)
 
 
 def test_a_large_request_that_makes_progress_is_no_silence() -> None:
     liveness = Liveness(0)
     liveness.sent(0)
     for number in range(1, 100):
-        assert liveness.look(number * LOOK_SECONDS, sent_bytes=number, has_backlog=True) is Step.NOTHING
-    assert Step.GIVE_UP in steps(liveness, 100 * LOOK_SECONDS, 200 * LOOK_SECONDS).values()
+        assert liveness.look(number * LOOK, sent_bytes=number, has_backlog=True) is Step.NOTHING
+    assert Step.GIVE_UP in steps(liveness, 100 * LOOK, 200 * LOOK).values()
 
 
 def test_a_process_that_was_held_up_does_not_take_it_for_silence() -> None:
     liveness = Liveness(0)
     liveness.sent(0)
-    assert liveness.look(3600) is Step.NOTHING
-    assert Step.GIVE_UP in steps(liveness, 3600, 3700).values()
+    assert [liveness.look(now) for now in (3600, 7200)] == [Step.PROBE, Step.NOTHING]
+    assert Step.GIVE_UP in steps(liveness, 7200, 7300).values()
 
 
 async def test_a_dead_connection_is_replaced(cluster: FakeCluster) -> None:
@@ -88,7 +93,7 @@ async def test_a_dead_connection_is_replaced(cluster: FakeCluster) -> None:
 
 async def test_a_slow_answer_is_waited_for(cluster: FakeCluster) -> None:
     async def slow(request: Request) -> bytes:
-        await asyncio.sleep(SILENCE_SECONDS + 0.5)
+        await asyncio.sleep(PROBE_AFTER_SECONDS + SILENCE_SECONDS + 0.6)
         return b""
 
     async with cluster, cluster.client() as client:

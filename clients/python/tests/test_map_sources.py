@@ -6,7 +6,7 @@ import logging
 from pathlib import Path
 
 import pytest
-from fakes import FakeCluster, eventually
+from fakes import FakeCluster, eventually, patient
 
 from shardkv import AsyncClient, ShardKVError, ShardMapError, StatusCode
 from shardkv.frames import Method
@@ -34,6 +34,7 @@ async def test_a_faulty_file_leaves_the_last_good_map_in_force(
                 (b"{", "not JSON"),
                 (cluster.map_content(["n2"], epoch=5), "epoch: 5 is not above 5"),
                 (cluster.map_content(["n2"]).replace(b'"numShards": 1', b'"numShards": 2'), "would move keys"),
+                (cluster.map_content(["n2"]).replace(b"{", b'{"hashTags": true, ', 1), "hashTags: changes"),
             ):
                 cluster.path.write_bytes(content)
                 await eventually(lambda fault=fault: fault in caplog.text)  # type: ignore[misc]
@@ -42,7 +43,7 @@ async def test_a_faulty_file_leaves_the_last_good_map_in_force(
             await eventually(lambda: "cannot be read" in caplog.text)
             cluster.write_map(["n2"], epoch=6)
             await eventually(lambda: client.shard_map.epoch == 6)
-    assert len(cluster["n1"].calls(Method.SET)) == 3
+    assert len(cluster["n1"].calls(Method.SET)) == 4
 
 
 @pytest.mark.parametrize("content, fault", [(None, "cannot be read"), (b"{}", "numShards: missing")])
@@ -62,7 +63,7 @@ async def test_nodes_tell_the_map_and_its_changes(cluster: FakeCluster) -> None:
         for node in cluster.nodes.values():
             node.shard_map, node.map_epoch = cluster.map_content(["n2"]), 7
         addresses = ["127.0.0.1:1", f"127.0.0.1:{cluster['n1'].port}"]
-        async with AsyncClient(nodes=addresses) as client:
+        async with AsyncClient(nodes=addresses, options=patient()) as client:
             await client.set("key", "value")
             cluster.serve("n3")
             for node in cluster.nodes.values():
@@ -78,7 +79,7 @@ async def test_a_map_that_cannot_follow_is_refused_whoever_tells_it(
     async with cluster:
         node = cluster["n1"]
         node.shard_map, node.map_epoch = cluster.map_content(["n1"]), 7
-        async with AsyncClient(nodes=[f"127.0.0.1:{node.port}"]) as client:
+        async with AsyncClient(nodes=[f"127.0.0.1:{node.port}"], options=patient()) as client:
             node.shard_map, node.map_epoch = node.shard_map.replace(b'"numShards": 1', b'"numShards": 2'), 8
             await eventually(lambda: "would move keys" in caplog.text)
             assert client.shard_map.num_shards == 1
@@ -86,7 +87,7 @@ async def test_a_map_that_cannot_follow_is_refused_whoever_tells_it(
 
 async def test_without_any_node_there_is_no_map() -> None:
     with pytest.raises(ShardKVError) as caught:
-        async with AsyncClient(nodes=["127.0.0.1:1", "[::1]:1"]):
+        async with AsyncClient(nodes=["127.0.0.1:1", "[::1]:1"], options=patient()):
             pass
     assert caught.value.code is StatusCode.UNAVAILABLE
     assert len(caught.value.replica_failures) == 2
@@ -98,7 +99,17 @@ def test_addresses_are_host_and_port(address: str) -> None:
         AsyncClient(nodes=[address])
 
 
-def test_one_source_is_given() -> None:
-    for arguments in ({}, {"shard_map": "map.json", "nodes": ["h:1"]}):
-        with pytest.raises(ValueError):
-            AsyncClient(**arguments)  # type: ignore[arg-type]
+async def test_a_url_names_nodes_and_may_come_from_the_environment(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with cluster:
+        cluster["n1"].shard_map = cluster.map_content(["n1"])
+        url = f"shardkv://[::1]:1,127.0.0.1:{cluster['n1'].port}/"
+        monkeypatch.setenv("SHARDKV_URL", url)
+        for given in (url, None):
+            async with AsyncClient(given, options=patient()) as client:
+                assert client.shard_map.members(1) == ("n1",)
+    monkeypatch.setenv("SHARDKV_URL", "redis://user:secret@host")
+    with pytest.raises(ValueError, match="SHARDKV_URL must be shardkv://") as caught:
+        AsyncClient()
+    assert "secret" not in str(caught.value)

@@ -8,8 +8,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -18,8 +16,6 @@ from mutations import MUTATIONS, Mutation
 PLAYER = os.environ.get("SHARDKV_FAKE_CLUSTER")
 PACKAGE = Path(__file__).parents[1] / "src" / "shardkv"
 SCENARIOS = Path(__file__).parents[3] / "proto" / "conformance" / "scenarios"
-AT_ONCE = 4
-"""Most of a scenario is waiting."""
 PLAYS = 3
 """A busy machine can hide a fault: a client that is held up seems to wait as it should."""
 
@@ -44,19 +40,13 @@ def play(mutation: Mutation) -> str:
         (copy / mutation.file).write_text(mutated_source(mutation))
         scenario = SCENARIOS / f"{mutation.scenario}.txt"
         command = [str(PLAYER), "--quiet", str(scenario), "--", sys.executable, "-m", "shardkv", "shell"]
+        command += ["--timeout", "3s"]  # also for reads, which a fault often lets run to their end
         environment = os.environ | {"PYTHONPATH": folder}
         for _ in range(PLAYS):
             result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=240)
             if is_noticed(mutation, result.stdout):
                 break
     return result.stdout + result.stderr
-
-
-@pytest.fixture(scope="module")
-def reports() -> Iterator[dict[Mutation, Future[str]]]:
-    pool = ThreadPoolExecutor(AT_ONCE)
-    yield {mutation: pool.submit(play, mutation) for mutation in MUTATIONS}
-    pool.shutdown(cancel_futures=True)
 
 
 def test_there_are_mutations() -> None:
@@ -71,6 +61,6 @@ def test_it_applies(mutation: Mutation) -> None:
 
 @pytest.mark.skipif(not PLAYER, reason="SHARDKV_FAKE_CLUSTER does not name the program that plays the scenarios")
 @each_mutation
-def test_its_scenario_notices_it(mutation: Mutation, reports: dict[Mutation, Future[str]]) -> None:
-    report = reports[mutation].result()
+def test_its_scenario_notices_it(mutation: Mutation) -> None:
+    report = play(mutation)
     assert is_noticed(mutation, report), report or f"{mutation.scenario} passes"

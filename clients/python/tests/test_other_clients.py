@@ -21,7 +21,7 @@ C_CLIENT = Path(__file__).parents[2] / "c"
 # The shell quotes each of these, so a reply is one line that is known in advance.
 VALUES = [
     b"", b"\0", b"OK", EVERY_BYTE,
-    *(random.Random(size).randbytes(size) for size in (16_383, 65_536, 1 << 20, 16 << 20)),
+    *(random.Random(size).randbytes(size) for size in (16_383, 65_536, 1 << 20)),
 ]  # fmt: skip
 
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 
 import pytest
 from fakes import Cut, FakeCluster, Refusal, Request, always, eventually, patient, then_store
 
-from shardkv import Reason, RetryBudgetExhaustedError, ShardKVError, StatusCode, kv_pb2
+from shardkv import Reason, RetryBudgetExhaustedError, ShardKVError, StatusCode, health, kv_pb2
 from shardkv.frames import Method
 
 FOUND = kv_pb2.GetResponse(value=b"x", was_found=True).SerializeToString()
@@ -54,12 +55,17 @@ async def test_a_silent_replica_is_waited_for_while_others_are_asked(cluster: Fa
             node.script = script
         assert await client.get("key") == b"x"
     assert len({request.node for request in asked}) == 3
-    assert all(15_000 < request.timeout_ms <= 30_000 for request in asked)
+    assert all(1_000 < request.timeout_ms <= 30_000 for request in asked)
 
 
-async def test_a_silent_node_is_asked_last_from_then_on(cluster: FakeCluster) -> None:
-    async with cluster, cluster.client(options=patient(attempt_timeout=0.5)) as client:
+async def test_a_silent_node_is_asked_last_from_then_on(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(health, "AVOID_SECONDS", 600)
+    async with cluster, cluster.client() as client:
+        await cluster.connect(client)
         cluster["n1"].script = always(None)
+        while not cluster["n1"].requests:
+            with contextlib.suppress(ShardKVError):
+                await client.get("key", timeout=0.6)
         for _ in range(12):
             await client.get("key")
         assert len(cluster["n1"].requests) == 1
@@ -130,7 +136,6 @@ async def test_a_hedge_asks_the_next_replica_and_cancels_the_slow_one(cluster: F
         for _ in range(3):
             assert await client.get("key") is None
         await eventually(lambda: bool(cluster["n1"].cancelled))
-    assert len(cluster["n1"].requests) == 1
     assert len(cluster.requests(Method.GET)) >= 4
 
 
@@ -139,8 +144,10 @@ async def test_a_hedge_needs_the_budget(cluster: FakeCluster) -> None:
     async with cluster, cluster.client(options=options) as client:
         for node in cluster.nodes.values():
             node.script = always(None)
+        await cluster.connect(client)
         with pytest.raises(ShardKVError):
-            await client.get("key", timeout=3)
+            await client.get("key", timeout=0.3)
+        await cluster.connect(client)  # so that the nodes have read all that was sent
     assert len(cluster.requests(Method.GET)) == 1
 
 

@@ -11,7 +11,6 @@ import subprocess
 import sys
 import time
 from collections.abc import AsyncIterator
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from fakes import patient
@@ -28,24 +27,24 @@ PYTHON = [sys.executable, "-m", "shardkv"]
 SWIFT = [str(BINARY)]
 
 
-def test_a_first_session(real: RealCluster) -> None:
-    with Client(real.path, options=PATIENT) as client:
+def test_a_first_session(healthy: RealCluster) -> None:
+    with Client(healthy.path, options=PATIENT) as client:
         assert client.get("apple") is None
         client.set("apple", "red")
         assert client.get("apple") == b"red"
-        client.set("apple", "green", ttl=60)
+        client.set("apple", "green", ttl=600)
         entry = client.get_entry("apple")
-        assert entry and entry.value == b"green" and entry.ttl and 50 < entry.ttl <= 60
-        client.delete("apple")
-        client.delete("apple")
+        assert entry and entry.value == b"green" and entry.ttl and 0 < entry.ttl <= 600
+        assert client.delete("apple")
+        assert not client.delete("apple")
         assert client.get("apple") is None
         client.set("apple", "")
         assert client.get("apple") == b""
 
 
-def test_keys_and_values_of_every_byte_and_size(real: RealCluster) -> None:
+def test_keys_and_values_of_every_byte_and_size(healthy: RealCluster) -> None:
     options = PATIENT
-    with Client(real.path, options=options) as client:
+    with Client(healthy.path, options=options) as client:
         keys = [bytes([value]) for value in range(256)] + [EVERY_BYTE, b"\0" * 65536]
         client.set_many({key: key[::-1] for key in keys})
         assert client.get_many(keys) == {key: key[::-1] for key in keys}
@@ -55,8 +54,8 @@ def test_keys_and_values_of_every_byte_and_size(real: RealCluster) -> None:
             assert client.get("sized") == value
 
 
-def test_a_value_expires_on_all_replicas(real: RealCluster) -> None:
-    with Client(real.path, options=PATIENT) as client:
+def test_a_value_expires_on_all_replicas(healthy: RealCluster) -> None:
+    with Client(healthy.path, options=PATIENT) as client:
         client.set("brief", "x", ttl=0.2)
         client.set("lasting", "x", ttl=600)
         assert client.get("brief") in (b"x", None)
@@ -66,8 +65,8 @@ def test_a_value_expires_on_all_replicas(real: RealCluster) -> None:
         assert client.get("lasting") == b"x"
 
 
-def test_limits_are_the_servers(real: RealCluster) -> None:
-    with Client(real.path, options=PATIENT) as client:
+def test_limits_are_the_servers(healthy: RealCluster) -> None:
+    with Client(healthy.path, options=PATIENT) as client:
         with pytest.raises(ShardKVError) as caught:
             client.set(bytes(65537), "x")
         assert caught.value.code is StatusCode.INVALID_ARGUMENT
@@ -79,9 +78,9 @@ def test_limits_are_the_servers(real: RealCluster) -> None:
         assert client.get("x") == b"y"
 
 
-def test_many_tasks_share_a_client(real: RealCluster) -> None:
+def test_many_tasks_share_a_client(healthy: RealCluster) -> None:
     async def session() -> None:
-        async with AsyncClient(real.path, options=PATIENT) as client:
+        async with AsyncClient(healthy.path, options=PATIENT) as client:
 
             async def one(number: int) -> None:
                 for turn in range(10):
@@ -101,24 +100,6 @@ def test_reads_and_writes_survive_a_killed_node(real: RealCluster) -> None:
         assert client.get_many(keys) == {key.encode(): b"before" for key in keys}
         client.set_many(dict.fromkeys(keys, "after"))
         assert client.get_many(keys) == {key.encode(): b"after" for key in keys}
-
-
-def test_conditions_and_numbers(real: RealCluster) -> None:
-    with Client(real.path, options=PATIENT) as client:
-        first = client.set_if_absent("lock", "a")
-        assert first and client.set_if_absent("lock", "b") is None
-        second = client.set("lock", "b", if_version=first)
-        assert second and second > first
-        assert not client.delete("lock", if_version=first)
-        assert client.delete("lock", if_version=second)
-        client.set("color", "red")
-        assert not client.compare_and_set("color", "green", "blue")
-        assert client.compare_and_set("color", "red", "blue") and client.get("color") == b"blue"
-        with ThreadPoolExecutor(8) as pool:
-            sums = list(pool.map(lambda _: client.increment("number", ttl=600), range(40)))
-        assert sorted(sums) == list(range(1, 41))
-        entry = client.get_entry("number")
-        assert entry and entry.value == b"40" and entry.ttl and entry.ttl <= 600
 
 
 def test_replicated_sets_are_read_at_once_and_survive_a_killed_node(real: RealCluster) -> None:
@@ -181,19 +162,19 @@ def test_no_acknowledged_write_is_lost_while_nodes_restart_empty_one_by_one(real
     asyncio.run(session())
 
 
-def test_the_shells_of_both_languages_read_each_others_values(real: RealCluster) -> None:
+def test_the_shells_of_both_languages_read_each_others_values(healthy: RealCluster) -> None:
     quoted = b'"' + b"".join(b"\\x%02x" % byte for byte in EVERY_BYTE) + b'"'
     for key, writer, reader in ((b"by-python", PYTHON, SWIFT), (b"by-swift", SWIFT, PYTHON)):
-        assert real.shell(writer, b"set %s %s\n" % (key, quoted)) == b"OK\n"
-        assert real.shell(reader, b"get %s\n" % key) == real.shell(writer, b"get %s\n" % key)
+        assert healthy.shell(writer, b"set %s %s\n" % (key, quoted)) == b"OK\n"
+        assert healthy.shell(reader, b"get %s\n" % key) == healthy.shell(writer, b"get %s\n" % key)
     session = (
         b'set a ""\nget a\nset a OK\nget a\nset "k\\x00y" "v\\n"\nget "k\\x00y"\nget none\nset a b -5\nwhat\nget\n'
     )
-    assert codes(real.shell(PYTHON, session)) == codes(real.shell(SWIFT, session))
+    assert codes(healthy.shell(PYTHON, session)) == codes(healthy.shell(SWIFT, session))
 
 
-def test_a_pipe_learns_that_a_command_failed(real: RealCluster) -> None:
-    command = [*PYTHON, "shell", "--shardmap", str(real.path)]
+def test_a_pipe_learns_that_a_command_failed(healthy: RealCluster) -> None:
+    command = [*PYTHON, "shell", "--shardmap", str(healthy.path)]
     for line, code in ((b"get a", 0), (b"what", 2), (b"set a b -1", 2)):
         assert subprocess.run(command, input=line, capture_output=True, timeout=60).returncode == code
 

@@ -32,10 +32,11 @@ async def test_a_set_is_done_when_all_replicas_have_taken_it(cluster: FakeCluste
 @pytest.mark.parametrize("answer", [DECLINED, Refusal(StatusCode.PERMISSION_DENIED), None])
 async def test_otherwise_the_same_call_goes_to_the_primary(cluster: FakeCluster, answer: Answer) -> None:
     async with cluster, cluster.client(options=patient(replicate=True, attempt_timeout=2)) as client:
+        await cluster.connect(client)
+        client._session.link().learn(cluster.serve(*cluster.nodes))
         cluster["n3"].script = always(answer)
         assert await client.set("key", "value") == 0
-    (ordinary,) = cluster.requests(Method.SET)
-    assert ordinary.node == "n1"
+    (ordinary,) = cluster["n1"].calls(Method.SET)
     assert {copy.call for copy in cluster.requests(Method.REPLICATE_SET)} == {ordinary.call}
 
 
@@ -52,5 +53,7 @@ async def test_other_writes_go_to_the_primary_alone(cluster: FakeCluster) -> Non
         version = await client.set_if_absent("key", "a")
         assert version and await client.set("key", "b", if_version=version)
         assert await client.set("key", "c", durability="durable")
+        assert await client.set("key", "d", keep_ttl=True)
+        await client.get_and_set("key", "e")
         assert await client.delete("key")
     assert not cluster.requests(Method.REPLICATE_SET)

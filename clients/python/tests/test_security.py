@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from fakes import patient
 from servers import BINARY, RealCluster
 
 from shardkv import Client, Options, ShardKVError
@@ -36,7 +37,7 @@ class SecureCluster(RealCluster):
 
     def client(self, token: str | None, authority: str | None = None) -> Client:
         context = ssl.create_default_context(cafile=authority or self.authority)
-        return Client(self.path, options=Options(tls=context, token=token, timeout=20, connect_timeout=10))
+        return Client(self.path, options=patient(tls=context, token=token))
 
     @staticmethod
     def _token(file: str, name: str, allow: str) -> str:
@@ -50,9 +51,11 @@ def secure(tmp_path: Path) -> Iterator[SecureCluster]:
         pytest.skip("SHARDKV_BINARY does not name the server's program")
     cluster = SecureCluster(tmp_path)
     cluster.write_map(["n1"])
-    cluster.start()
-    yield cluster
-    cluster.stop()
+    try:
+        cluster.start()
+        yield cluster
+    finally:
+        cluster.stop()
 
 
 def test_a_token_allows_what_it_says_over_tls(secure: SecureCluster) -> None:
@@ -76,19 +79,19 @@ def test_a_server_of_another_authority_is_refused(secure: SecureCluster, tmp_pat
     subprocess.run([SCRIPT, tmp_path / "others", "n1@127.0.0.1"], check=True)
     misled = secure.client(secure.writer, str(tmp_path / "others" / "ca.pem"))
     with misled, pytest.raises(ShardKVError, match="its certificate is from an unknown CA"):
-        misled.get("color", timeout=2)
-    plain = Client(secure.path, options=Options(token=secure.writer))
+        misled.get("color")
+    plain = Client(secure.path, options=patient(token=secure.writer))
     with plain, pytest.raises(ShardKVError, match="the server speaks TLS at this port"):
-        plain.get("color", timeout=2)
+        plain.get("color")
 
 
 def test_a_foreign_certificate_of_the_client_is_named(secure: SecureCluster, tmp_path: Path) -> None:
     subprocess.run([SCRIPT, tmp_path / "others", "ops"], check=True)
     context = ssl.create_default_context(cafile=secure.authority)
     context.load_cert_chain(tmp_path / "others" / "ops.pem", tmp_path / "others" / "ops.key")
-    foreign = Client(secure.path, options=Options(tls=context))
+    foreign = Client(secure.path, options=patient(tls=context))
     with foreign, pytest.raises(ShardKVError, match="it refuses this side's certificate: unknown CA"):
-        foreign.get("color", timeout=2)
+        foreign.get("color")
 
 
 def test_the_shell_takes_both_from_the_environment(secure: SecureCluster) -> None:

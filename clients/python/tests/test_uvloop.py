@@ -27,7 +27,7 @@ async def test_all_works_on_uvloop(cluster: FakeCluster) -> None:
                     await asyncio.to_thread(os.wait)
                     print(len(await client.get("key")))
 
-            client = AsyncClient(sys.argv[1])
+            client = AsyncClient(sys.argv[1], options=PATIENT)
             uvloop.run(main())
             """,
             cluster,

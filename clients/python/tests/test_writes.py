@@ -8,9 +8,23 @@ import math
 import time
 
 import pytest
-from fakes import Answer, Cut, FakeCluster, FakeNode, Refusal, Request, always, eventually, patient, then_store
+from fakes import (
+    EVERY_CALL,
+    WRITES,
+    Answer,
+    Cut,
+    FakeCluster,
+    FakeNode,
+    Refusal,
+    Request,
+    always,
+    eventually,
+    patient,
+    then_store,
+)
 
 from shardkv import (
+    If,
     IndeterminateWriteError,
     Options,
     Reason,
@@ -22,7 +36,7 @@ from shardkv import (
 from shardkv.frames import Method
 
 NO_BUDGET = patient(retry_ratio=0, retry_floor=0)
-BRIEF = Options(timeout=0.3)
+BRIEF = patient(timeout=0.3)
 TOO_OLD = Refusal(StatusCode.FAILED_PRECONDITION, Reason.TOO_OLD)
 
 
@@ -39,7 +53,8 @@ def lose_first_answer(node: FakeNode, *answers: Answer) -> None:
 
 async def failure_of_a_set(cluster: FakeCluster, options: Options) -> ShardKVError:
     async with cluster.client(options=options) as client:
-        await client.set("other", "value", timeout=30)  # so that a short time is not spent on connecting
+        await cluster.connect(client)  # so that a short time is not spent on connecting
+        await client.set("other", "value", timeout=60)
         cluster["n1"].requests.clear()
         with pytest.raises(ShardKVError) as caught:
             await client.set("key", "value")
@@ -122,7 +137,7 @@ async def test_no_connection_to_any_node_is_no_doubt(cluster: FakeCluster) -> No
             await node.stop()
         with pytest.raises(ShardKVError) as caught:
             await client.set("key", "value", timeout=0.3)
-    assert caught.value.code is StatusCode.UNAVAILABLE and not caught.value.is_indeterminate
+    assert caught.value.may_pass and not caught.value.is_indeterminate
 
 
 async def test_an_exhausted_budget_is_an_error_of_its_own(cluster: FakeCluster) -> None:
@@ -169,7 +184,7 @@ async def test_a_call_that_runs_out_of_time_shows_the_last_refusal(cluster: Fake
     async with cluster:
         then_store(cluster["n1"], b"", Refusal(StatusCode.UNAVAILABLE, Reason.NOT_READY), None)
         cluster.serve("n1")
-        error = await failure_of_a_set(cluster, Options(timeout=1))
+        error = await failure_of_a_set(cluster, patient(timeout=2))
     assert "n1: UNAVAILABLE: refused" in error.message
 
 
@@ -194,8 +209,20 @@ async def test_a_write_names_its_level_or_that_of_its_client(cluster: FakeCluste
         await client.set("key", "b")
         await logging.delete("other", durability="memory")
         await logging.increment("third")
-    levels = [request.message.durability for request in cluster.requests(Method.SET, Method.DELETE)]
+    levels = [request.message.durability for request in cluster.requests(*WRITES)]
     assert levels == [kv_pb2.DURABLE, kv_pb2.OF_SERVER, kv_pb2.MEMORY, kv_pb2.LOGGED]
+
+
+async def test_every_write_takes_a_level_and_keeps_its_id_when_it_is_repeated(cluster: FakeCluster) -> None:
+    writes = {name: each for name, each in EVERY_CALL.items() if name not in ("get", "get_entry", "get_many", "exists")}
+    async with cluster, cluster.client(options=patient(retry_floor=1000)) as client:
+        for name, arguments in (writes | {"transact": ([If.absent("key")],)}).items():
+            cluster["n1"].requests.clear()
+            lose_first_answer(cluster["n1"])
+            await getattr(client, name)(*arguments, durability="durable")
+            sent = cluster["n1"].calls(*WRITES)
+            assert {request.message.durability for request in sent} == {kv_pb2.DURABLE}, name
+            assert len(sent) > len({request.call for request in sent}) == (2 if name.endswith("_many") else 1), name
 
 
 async def test_the_answer_to_a_repeated_call_ends_the_doubt(cluster: FakeCluster) -> None:
@@ -239,7 +266,7 @@ async def test_a_write_cut_off_by_a_timeout_is_in_doubt(cluster: FakeCluster) ->
         await client.set("key", "value")
         cluster["n1"].script = always(None)
         with pytest.raises(TimeoutError) as caught:
-            async with asyncio.timeout(0.3):
+            async with asyncio.timeout(0):
                 await client.set("key", "value", timeout=60)
         assert IndeterminateWriteError.behind(caught.value)
 
