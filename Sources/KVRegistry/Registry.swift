@@ -27,7 +27,8 @@ package struct RegistryChange: Sendable, Hashable {
 
 package enum RegistryOutcome: Sendable, Hashable {
     case written(revision: UInt64)
-    /// Nothing was written; with what is there.
+    /// The key has another revision; with what is there. With etcd, the change may have been written and replaced
+    /// since.
     case conflict(RegistryEntry?)
 }
 
@@ -51,6 +52,11 @@ package protocol Registry: Sendable {
 
     /// All entries, as of a moment after the call began.
     func read() async throws(RegistryError) -> RegistrySnapshot
+
+    /// Finds out whether the registry takes writes, and changes nothing. The result may be up to 3 seconds old.
+    ///
+    /// - Throws: what a write would throw.
+    func check() async throws(RegistryError)
 
     /// Each change stands alone: it is written, or is in conflict, whatever becomes of the others. One write for all
     /// of them; etcd needs one for every hundred.

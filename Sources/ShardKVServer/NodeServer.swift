@@ -49,8 +49,8 @@ package final class NodeServer: Service {
     private static let eventLoopGroup = MultiThreadedEventLoopGroup.singleton
     /// How often replication looks at the time.
     private static let tickMilliseconds = 50
-    /// How often the registry is read for no other reason than to know whether it works.
-    private static let registryMilliseconds = 5000
+    /// How often the node asks whether the registry takes writes.
+    private static let registryMilliseconds = 1000
     /// How long clients have to read their answers, after GOAWAY and the last late answer.
     private static let farewellMilliseconds = 500
 
@@ -78,6 +78,10 @@ package final class NodeServer: Service {
                 map: map,
                 node: configuration.node
             )
+            // After a power cut, or on a busy host, etcd may need longer to start than this server.
+            let etcd = membership.registry as? EtcdRegistry
+            etcd?.waitWhileUnavailable { logger.warning("the start waits for the registry: \($0.message)") }
+            defer { etcd?.waitWhileUnavailable(nil) }
             return try await NodeServer(configuration, logger, membership, file, map, fault)
         } catch { throw StartFailure(error.message) }
     }
@@ -312,7 +316,7 @@ package final class NodeServer: Service {
 
     private func checkRegistry() async {
         do throws(RegistryError) {
-            take(try await membership.registry.read())
+            try await membership.registry.check()
             node.setRegistryFailure(nil)
         } catch { node.setRegistryFailure(error.message) }
     }

@@ -1,6 +1,8 @@
 import Foundation
-import KVRegistry
+import Synchronization
 import Testing
+
+@testable import KVRegistry
 
 /// A real etcd, and what may become of it.
 @Suite(.serialized) struct EtcdRegistryTests {
@@ -46,6 +48,90 @@ import Testing
         #expect(try await registry.replace([change("a", 0, "1")]).count == 1)
         var changes = EtcdRegistry(address).changes(since: 0).makeAsyncIterator()
         #expect(await changes.next()?.entries.count == 1)
+    }
+
+    @Test func aWriteWhoseAnswerIsLostIsNoConflict() async throws {
+        let server = try await EtcdServer()
+        let relay = try Relay(to: server.port)
+        defer { relay.close() }
+        let address = try EtcdAddress("etcd://127.0.0.1:\(relay.port),127.0.0.1:\(relay.port)/test")
+        relay.loseAnswers(next: 1)
+        let outcomes = try await EtcdRegistry(address, timeout: .seconds(60)).replace([change("a", 0, "1")])
+        #expect(outcomes == [.written(revision: try await server.registry().read().revision)])
+        #expect(relay.connectionCount >= 2)
+    }
+
+    @Test func allEntriesAreReadOnce() async throws {
+        let server = try await EtcdServer()
+        let (writer, value) = (try server.registry(), String(repeating: "x", count: 1000))
+        _ = try await writer.replace((0..<1000).map { change("shard/\($0)", 0, value) })
+        let relay = try Relay(to: server.port)
+        defer { relay.close() }
+        let registry = EtcdRegistry(try EtcdAddress("etcd://127.0.0.1:\(relay.port)/test"), timeout: .seconds(60))
+        var changes = registry.changes(since: try await registry.read().revision).makeAsyncIterator()
+        try await writer.put("a", "1")
+        #expect(await changes.next()?.entries.map(\.key) == ["a"])
+        let before = relay.answerBytes
+        try await server.registry("other").put("a", "1")
+        try await registry.check()
+        try await writer.put("b", "1")
+        #expect(try await registry.read() == writer.read())
+        #expect(relay.answerBytes - before < 100_000)
+    }
+
+    @Test func aWatchThatDiesInSilenceIsReplaced() async throws {
+        let server = try await EtcdServer()
+        let relay = try Relay(to: server.port)
+        defer { relay.close() }
+        let registry = EtcdRegistry(try EtcdAddress("etcd://127.0.0.1:\(relay.port)/test"))
+        var changes = registry.changes(since: 0).makeAsyncIterator()
+        // A read, a full read, the watch and a check.
+        try await eventually("the watch is open") { relay.connectionCount >= 4 }
+        relay.loseAnswers()
+        try await server.registry().put("a", "1")
+        #expect(await changes.next()?.entries.map(\.key) == ["a"])
+    }
+
+    @Test func aDeletedKeyIsNoticed() async throws {
+        let server = try await EtcdServer()
+        let registry = try server.registry()
+        for key in ["a", "b"] { try await registry.put(key, "1") }
+        let changes = registry.changes(since: 0)
+        try await eventually("the watch is open") { registry.state.withLock { $0.lastCheck != nil } }
+        _ = try await registry.call("/v3/kv/deleterange", #"{"key": "\#(Data("test/a".utf8).base64EncodedString())"}"#)
+        try await eventually("the loss is noticed") { (try? await registry.read()) == nil }
+        withExtendedLifetime(changes) {}
+    }
+
+    @Test func aFullEtcdIsNotHealthy() async throws {
+        let server = try await EtcdServer(options: ["--quota-backend-bytes", "1000000"])
+        let registry = try server.registry()
+        try await registry.put("a", "1")
+        let before = try await registry.call("/v3/kv/range", registry.messages.localRead).answer.revision
+        try await registry.check()
+        #expect(try await registry.call("/v3/kv/range", registry.messages.localRead).answer.revision == before)
+
+        let put = #"{"key": "eA==", "value": "\#(Data(count: 300_000).base64EncodedString())"}"#
+        try await eventually("etcd is full") { (try? await registry.call("/v3/kv/put", put)) == nil }
+        let error = await #expect(throws: RegistryError.self) { try await server.registry().check() }
+        #expect(error?.message.hasPrefix("etcd takes no writes: etcdserver: mvcc: database space exceeded") == true)
+        #expect(try await registry.values() == ["a": "1"])
+    }
+
+    @Test func aStartWaitsForEtcd() async throws {
+        let server = try await EtcdServer()
+        server.stop()
+        let registry = try server.registry()
+        let reasons = Mutex<[String]>([])
+        registry.waitWhileUnavailable { error in reasons.withLock { $0.append(error.message) } }
+        async let written = registry.replace([change("a", 0, "1")])
+        try await eventually("the wait is reported") { reasons.withLock { $0.first?.contains("refused") == true } }
+        try await server.start()
+        #expect(try await written == [.written(revision: 2)])
+    }
+
+    @Test(arguments: [#""error": "no room", "#, ""]) func errorsOfAllVersionsAreRead(olderField: String) {
+        #expect(EtcdAnswer.decoding(#"{\#(olderField)"code": 8, "message": "no room"}"#.utf8)?.message == "no room")
     }
 
     @Test func aBackupIsNoticedBeforeItIsChanged() async throws {

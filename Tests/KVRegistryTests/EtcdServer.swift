@@ -14,12 +14,16 @@ final class EtcdServer: @unchecked Sendable {
 
     private let folder = TemporaryFolder()
     private let ports: [Int]
+    private let options: [String]
     private var program: RunningProgram?
 
+    var port: Int { ports[0] }
     var address: String { "127.0.0.1:\(ports[0])" }
     var data: String { folder.path + "/data" }
 
-    init() async throws {
+    /// - Parameter options: more options of etcd.
+    init(options: [String] = []) async throws {
+        self.options = options
         let exists = FileManager.default.isExecutableFile(atPath: Self.path)
         try #require(exists, "there is no etcd at \(Self.path); scripts/test.sh puts it there")
         ports = try freePorts(2)
@@ -41,8 +45,8 @@ final class EtcdServer: @unchecked Sendable {
                 "--data-dir", data, "--listen-client-urls", client, "--advertise-client-urls", client,
                 "--listen-peer-urls", peer,
                 "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=\(peer)", "--log-level", "error",
-                "--unsafe-no-fsync",
-            ]
+                "--unsafe-no-fsync", "--heartbeat-interval", "20", "--election-timeout", "100",
+            ] + options
         )
         self.program = program
         let registry = try registry()
@@ -60,7 +64,7 @@ final class EtcdServer: @unchecked Sendable {
     /// Forgets all revisions before this one.
     func compact(_ revision: UInt64) async throws {
         let body = "{\"revision\":\"\(revision)\",\"physical\":true}"
-        _ = try await registry().call("/v3/kv/compaction", body, isRepeatable: true)
+        _ = try await registry().call("/v3/kv/compaction", body)
     }
 }
 

@@ -36,6 +36,7 @@ import Testing
                 == [.written(revision: start + 1), .conflict(entry("b", "1", start))]
         )
         let all = RegistrySnapshot(entries: [entry("b", "1", start), entry("a", "2", start + 1)], revision: start + 1)
+        try await other.check()
         #expect(try await one.read() == all)
         #expect(try await one.replace([]) == [])
     }

@@ -21,6 +21,12 @@ package final class DirectoryRegistry: Registry {
         try await entries(since: 0)
     }
 
+    package func check() async throws(RegistryError) {
+        try await blocking { () throws(RegistryError) in
+            try self.log.withLock { log throws(RegistryError) in try log.check() }
+        }
+    }
+
     package func replace(_ changes: [RegistryChange]) async throws(RegistryError) -> [RegistryOutcome] {
         try await blocking { () throws(RegistryError) in
             try self.log.withLock { log throws(RegistryError) in try log.replace(changes) }

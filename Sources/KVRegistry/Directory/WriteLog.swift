@@ -38,6 +38,17 @@ struct WriteLog: ~Copyable {
         }
     }
 
+    /// Throws if the log cannot be read, or its folder takes no file.
+    mutating func check() throws(RegistryError) {
+        // If this process ends before it removes the file, the next compaction does.
+        let name = "\(WriteName(revision: try catchUp().revision + 1))"
+        do throws(RegistryError) { try writes.create(name, [0]) } catch {
+            // The message must not change with each check.
+            throw RegistryError(error.reason, error.message.replacing("/\(name)", with: "/…"))
+        }
+        writes.remove(name)
+    }
+
     mutating func replace(_ changes: [RegistryChange]) throws(RegistryError) -> [RegistryOutcome] {
         while true {
             let previous = try catchUp()

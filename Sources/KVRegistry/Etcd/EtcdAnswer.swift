@@ -9,6 +9,7 @@
 struct EtcdAnswer: Decodable {
     struct Header: Decodable {
         let revision: String?
+        let raftTerm: String?
     }
 
     struct Pair: Codable {
@@ -29,6 +30,8 @@ struct EtcdAnswer: Decodable {
         }
 
         let events: [Event]?
+        /// The watch has ended, for example because its revision was compacted.
+        let canceled: Bool?
     }
 
     let header: Header?
@@ -36,12 +39,15 @@ struct EtcdAnswer: Decodable {
     let succeeded: Bool?
     let responses: [Response]?
     let result: Watched?
-    /// An error's gRPC status code and message.
+    /// An error's gRPC status code and message. Before version 3.6, the field `error` repeats the message.
     let code: Int?
     let message: String?
 
     /// That of the whole store.
     var revision: UInt64 { header?.revision.flatMap { UInt64($0) } ?? 0 }
+
+    /// The Raft term of the member, which grows with each election.
+    var term: UInt64 { header?.raftTerm.flatMap { UInt64($0) } ?? 0 }
 
     /// Nil if these bytes are no such answer.
     static func decoding(_ json: some Sequence<UInt8>) -> EtcdAnswer? {

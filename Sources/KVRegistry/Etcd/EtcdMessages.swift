@@ -17,6 +17,8 @@ struct EtcdMessages {
         var sortOrder: String?
         var sortTarget: String?
         var startRevision: String?
+        var keysOnly: Bool?
+        var serializable: Bool?
     }
 
     private struct Transaction: Encodable {
@@ -36,6 +38,23 @@ struct EtcdMessages {
         var compare: [Comparison]
         var success: [Operation]
         var failure: [Operation]?
+    }
+
+    /// Reads the revision of one key; nil = of a key that does not exist.
+    func read(_ name: String?) -> String { Self.json(Keys(key: key(name ?? ""), keysOnly: true)) }
+
+    /// A read that a member answers without its leader.
+    var localRead: String { Self.json(Keys(key: key(""), keysOnly: true, serializable: true)) }
+
+    /// A write whose condition never holds, and which does a `read` instead.
+    func trialWrite(reading name: String?) -> String {
+        Self.json(
+            Transaction(
+                compare: [compare("", "LESS", 0)],
+                success: [.init(requestPut: .init(key: key("")))],
+                failure: [.init(requestRange: Keys(key: key(name ?? ""), keysOnly: true))]
+            )
+        )
     }
 
     func range(since revision: UInt64) -> String {
@@ -96,8 +115,8 @@ struct EtcdMessages {
     }
 
     /// Those that were written in one message of a watch.
-    func watched(_ answer: EtcdAnswer) -> [RegistryEntry] {
-        answer.result?.events?.filter { $0.type != "DELETE" }.compactMap { $0.kv.flatMap(entry) } ?? []
+    func watched(_ result: EtcdAnswer.Watched) -> [RegistryEntry] {
+        result.events?.compactMap { $0.kv.flatMap(entry) } ?? []
     }
 
     private func entry(_ pair: EtcdAnswer.Pair) -> RegistryEntry? {

@@ -2,46 +2,104 @@ internal import NIOCore
 internal import Synchronization
 
 extension EtcdRegistry {
-    private enum Reply {
-        case answer(EtcdAnswer)
-        /// No member will do it.
-        case refused(RegistryError)
-        /// This member did nothing; another one may.
-        case unsent(String)
-        /// It may have been done.
-        case lost(String)
+    private enum Event: Sendable {
+        case replied(member: Int, EtcdCall.Reply)
+        case probed(member: Int, term: UInt64?)
+        case tick
     }
 
-    /// Asks one member after the other, from the one that answered last.
+    /// How long a request waits for one member before the next member gets it too.
+    private static let hedgeTime = Duration.milliseconds(200)
+
+    /// Sends a request until a member answers it. The request may be executed more than once.
     ///
-    /// - Parameter isRepeatable: it does no harm if two members do it.
-    func call(_ path: String, _ body: String, isRepeatable: Bool) async throws(RegistryError) -> EtcdAnswer {
-        var failures: [String] = []
-        for _ in endpoints {
-            let member = state.withLock(\.member)
-            let reply = await ask(endpoints[member], path, body)
-            if case .answer(let answer) = reply { return answer }
-            if case .refused(let error) = reply { throw error }
-            state.withLock { if $0.member == member { $0.member = (member + 1) % endpoints.count } }
-            if case .unsent(let message) = reply { failures.append("\(endpoints[member]): \(message)") }
-            if case .lost(let message) = reply {
-                failures.append("\(endpoints[member]): \(message)")
-                if !isRepeatable { throw Self.unavailable(failures, isInDoubt: true) }
+    /// - Parameter timeout: for the answer of one member; nil = the registry's.
+    /// - Returns: the answer, and whether another copy of the request may have been executed before.
+    /// - Throws: an error that is in doubt if a member may have executed the request.
+    func call(
+        _ path: String,
+        _ body: String,
+        timeout: Duration? = nil
+    ) async throws(RegistryError) -> (answer: EtcdAnswer, wasRepeated: Bool) {
+        var wasRepeated = false
+        while true {
+            do throws(RegistryError) {
+                let result = try await callMembers(path, body, timeout: timeout ?? self.timeout)
+                return (result.answer, result.wasRepeated || wasRepeated)
+            } catch {
+                guard error.isRetryable, let report = state.withLock(\.reportWait), !Task.isCancelled else {
+                    throw error
+                }
+                wasRepeated = wasRepeated || error.isInDoubt
+                report(error)
+                try? await Task.sleep(for: .milliseconds(.random(in: 500...1500)))
             }
         }
-        throw Self.unavailable(failures, isInDoubt: false)
     }
 
-    private static func unavailable(_ failures: [String], isInDoubt: Bool) -> RegistryError {
-        RegistryError(.unavailable, "etcd does not answer (\(failures.joined(separator: "; ")))", isInDoubt: isInDoubt)
+    /// Performs the steps of an `EtcdCall`.
+    private func callMembers(
+        _ path: String,
+        _ body: String,
+        timeout: Duration
+    ) async throws(RegistryError) -> (answer: EtcdAnswer, wasRepeated: Bool) {
+        let (events, sink) = AsyncStream.makeStream(of: Event.self)
+        // A task group would wait for attempts to connect to a dead member, which ignore cancellation.
+        var tasks = [
+            Task {
+                while (try? await Task.sleep(for: Self.hedgeTime)) != nil { sink.yield(.tick) }
+            }
+        ]
+        defer { for task in tasks { task.cancel() } }
+        let (first, term) = state.withLock { ($0.member, $0.term) }
+        var call = EtcdCall(endpoints: endpoints, first: first, term: term)
+        let deadline = ContinuousClock.now + timeout
+        var steps = call.tick(isLate: false)
+        var iterator = events.makeAsyncIterator()
+        while true {
+            for step in steps {
+                switch step {
+                case .send(let member):
+                    tasks.append(
+                        Task { sink.yield(.replied(member: member, await self.ask(member, path, body, timeout))) }
+                    )
+                case .probe(let member):
+                    tasks.append(Task { sink.yield(.probed(member: member, term: await self.term(of: member))) })
+                case .succeed(let member, let answer, let wasRepeated):
+                    state.withLock { ($0.member, $0.term) = (member, answer.term) }
+                    return (answer, wasRepeated)
+                case .fail(let error, let isAway):
+                    if isAway { state.withLock { $0.needsFullRead = true } }
+                    throw error
+                }
+            }
+            switch await iterator.next() {
+            case .replied(let member, let reply): steps = call.replied(member, reply)
+            case .probed(let member, let term): steps = call.probed(member, term: term)
+            case .tick: steps = call.tick(isLate: ContinuousClock.now >= deadline)
+            case nil: throw RegistryError(.unavailable, "the call was cancelled", isInDoubt: true)
+            }
+        }
     }
 
-    private func ask(_ endpoint: EtcdAddress.Endpoint, _ path: String, _ body: String) async -> Reply {
+    /// The Raft term of a member, which it tells without asking its leader. Nil = it does not answer.
+    private func term(of member: Int) async -> UInt64? {
+        guard case .answer(let answer) = await ask(member, "/v3/kv/range", messages.localRead, timeout) else {
+            return nil
+        }
+        return answer.term
+    }
+
+    private func ask(_ member: Int, _ path: String, _ body: String, _ timeout: Duration) async -> EtcdCall.Reply {
+        let endpoint = endpoints[member]
         var content = ByteBuffer()
         let status: UInt
         do {
             let post = HTTPPost(endpoint: endpoint, tls: tls, path: path, body: body)
-            status = try await post.send(timeout: TimeAmount(timeout)) { content.writeImmutableBuffer($0) }
+            status = try await post.send(timeout: TimeAmount(timeout)) {
+                content.writeImmutableBuffer($0)
+                return true
+            }
         } catch {
             switch error {
             case .unreachable(let message): return .unsent(message)
@@ -62,8 +120,13 @@ extension EtcdRegistry {
         let message = answer.message ?? "HTTP status \(status)"
         // The codes of gRPC.
         switch answer.code {
-        case 8: return .refused(RegistryError(.unavailable, "etcd at \(endpoint) has no room: \(message)"))
-        case 3, 7, 9, 11, 12, 16: return .refused(RegistryError(.unusable, "etcd at \(endpoint) refuses: \(message)"))
+        case 8:
+            // All nodes use the same words, whichever member they ask, so that the status lists the problem once.
+            let advice = message.contains("space exceeded") ? "; see docs/operations.md, \"When etcd is full\"" : ""
+            return .refused(RegistryError(.unavailable, "etcd takes no writes: \(message)\(advice)"))
+        case 3: return .invalid(RegistryError(.unusable, "etcd at \(endpoint) refuses: \(message)"))
+        case 7, 9, 11, 12, 16: return .refused(RegistryError(.unusable, "etcd at \(endpoint) refuses: \(message)"))
+        case 14: return .interrupted(message)
         default: return .lost(message)
         }
     }

@@ -2,51 +2,98 @@ internal import NIOCore
 internal import Synchronization
 
 extension EtcdRegistry {
+    /// How often an open watch is compared with what other calls have read.
+    private static let superviseTime = Duration.milliseconds(500)
+
     package func changes(since revision: UInt64) -> AsyncStream<RegistrySnapshot> {
-        let feed = ChangeFeed(since: revision)
+        let (signals, signal) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+        let listener = UInt64.random(in: .min ... .max)
+        state.withLock { $0.listeners[listener] = signal }
         let follower = Follower { [self] in
-            while !Task.isCancelled {
-                await follow(feed)
-            }
+            while !Task.isCancelled { await follow() }
+            state.withLock { $0.listeners[listener] = nil }
         }
-        return AsyncStream {
+        let told = Mutex(revision)
+        return AsyncStream { [self] in
             await withTaskCancellationHandler {
-                await feed.next()
+                var iterator = signals.makeAsyncIterator()
+                while !Task.isCancelled {
+                    let news = snapshot(since: told.withLock { $0 })
+                    guard news.entries.isEmpty else {
+                        told.withLock { $0 = news.revision }
+                        return news
+                    }
+                    _ = await iterator.next()
+                }
+                return nil
             } onCancel: {
                 follower.task.cancel()
             }
         }
     }
 
-    /// A watch ends after this time: so a connection that died in silence is noticed, and another member asked.
-    private static let watchTime = TimeAmount.seconds(3)
-
-    /// Reads what is new, then watches what follows.
-    private func follow(_ feed: ChangeFeed) async {
-        let start = NIODeadline.now()
-        if let news = try? await read(since: feed.revision) {
-            // Other users of etcd move its revision too, and a complete backup may lack those steps.
-            feed.take(RegistrySnapshot(entries: news.entries, revision: news.entries.last?.revision ?? 0))
-            await watch(from: news.revision + 1, feed)
+    /// Reads what is new, and then watches one member for as long as that works.
+    private func follow() async {
+        // The pause keeps a fault that lasts from causing a busy loop.
+        var next = ContinuousClock.now + .milliseconds(200)
+        do throws(RegistryError) {
+            try await refresh()
+            let (member, revision) = state.withLock { ($0.member, $0.completeAt) }
+            let progress = WatchProgress(revision)
+            await withTaskGroup(of: Void.self) { group in
+                group.addTask { await self.watch(member, progress) }
+                group.addTask { await self.supervise(member, progress) }
+                await group.next()
+                group.cancelAll()
+            }
+        } catch {
+            if !error.isRetryable { next = .now + Self.checkInterval }
         }
-        // It ended early: something is wrong, and may stay so for some time.
-        if NIODeadline.now() - start < Self.watchTime { try? await Task.sleep(for: .milliseconds(100)) }
+        try? await Task.sleep(until: next, clock: .continuous)
     }
 
-    private func watch(from revision: UInt64, _ feed: ChangeFeed) async {
-        let endpoint = endpoints[state.withLock(\.member)]
-        let post = HTTPPost(endpoint: endpoint, tls: tls, path: "/v3/watch", body: messages.watch(from: revision))
+    private func watch(_ member: Int, _ progress: WatchProgress) async {
+        let body = messages.watch(from: progress.revision.load(ordering: .relaxed) + 1)
+        let post = HTTPPost(endpoint: endpoints[member], tls: tls, path: "/v3/watch", body: body)
         var received: [UInt8] = []
-        _ = try? await post.send(timeout: Self.watchTime) { bytes in
+        _ = try? await post.send(timeout: nil) { bytes in
             received.append(contentsOf: bytes.readableBytesView)
-            // A message a line.
+            // Each line is a message.
             while let end = received.firstIndex(of: UInt8(ascii: "\n")) {
-                let entries = EtcdAnswer.decoding(received[..<end]).map(messages.watched) ?? []
+                guard let result = EtcdAnswer.decoding(received[..<end])?.result, result.canceled != true else {
+                    return false
+                }
                 received.removeSubrange(...end)
-                learn(entries)
-                if let last = entries.last { feed.take(RegistrySnapshot(entries: entries, revision: last.revision)) }
+                if result.events?.contains(where: { $0.type == "DELETE" }) == true {
+                    state.withLock { $0.needsFullRead = true }
+                    return false
+                }
+                let entries = messages.watched(result)
+                guard let last = entries.last else { continue }
+                progress.revision.store(last.revision, ordering: .relaxed)
+                take(entries, completeAt: last.revision)
             }
+            return true
         }
+    }
+
+    /// A connection can die without an error. So this returns when the watch's member no longer answers first, or when
+    /// the watch has missed a write that another call has read.
+    private func supervise(_ member: Int, _ progress: WatchProgress) async {
+        var due: UInt64 = 0
+        while (try? await Task.sleep(for: Self.superviseTime)) != nil {
+            if progress.revision.load(ordering: .relaxed) < due { return }
+            try? await check()
+            if state.withLock({ $0.member != member || $0.needsFullRead }) { return }
+            due = state.withLock { $0.table.revision }
+        }
+    }
+
+    private final class WatchProgress: Sendable {
+        /// The watch has delivered all writes up to this revision.
+        let revision: Atomic<UInt64>
+
+        init(_ revision: UInt64) { self.revision = Atomic(revision) }
     }
 
     /// Ends its task when nobody holds it any more.
@@ -56,41 +103,5 @@ extension EtcdRegistry {
         init(_ body: @escaping @Sendable () async -> Void) { task = Task { await body() } }
 
         deinit { task.cancel() }
-    }
-}
-
-/// A buffer between the producers of changes and their consumer. It skips values that were replaced before they were
-/// read.
-private final class ChangeFeed: Sendable {
-    private let state: Mutex<(table: RegistryTable, told: UInt64)>
-    private let signals: AsyncStream<Void>
-    private let signal: AsyncStream<Void>.Continuation
-
-    init(since revision: UInt64) {
-        var table = RegistryTable()
-        table.apply(RegistrySnapshot(entries: [], revision: revision))
-        state = Mutex((table, revision))
-        (signals, signal) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
-    }
-
-    var revision: UInt64 { state.withLock { $0.table.revision } }
-
-    func take(_ news: RegistrySnapshot) {
-        state.withLock { $0.table.apply(news) }
-        signal.yield()
-    }
-
-    /// Nil when the task is cancelled.
-    func next() async -> RegistrySnapshot? {
-        var iterator = signals.makeAsyncIterator()
-        while !Task.isCancelled {
-            let news = state.withLock { state in
-                defer { state.told = state.table.revision }
-                return RegistrySnapshot(entries: state.table.entries(since: state.told), revision: state.table.revision)
-            }
-            if !news.entries.isEmpty { return news }
-            _ = await iterator.next()
-        }
-        return nil
     }
 }

@@ -2,64 +2,153 @@ package import NIOCore
 internal import Synchronization
 
 /// The registry of a cluster of several machines, in etcd.
+///
+/// It reads all entries once, and keeps a copy of them. After that it reads one key to learn whether anything has
+/// changed, and then only the changes.
 package final class EtcdRegistry: Registry {
     /// Makes what encrypts one connection to a host.
     package typealias TLS = @Sendable (_ host: String) -> any ChannelHandler
 
+    /// A key, and the revision of its last write.
+    typealias Write = (key: String, revision: UInt64)
+
     struct State {
-        /// The member that answered last.
-        var member = 0
+        /// The member that answered last, and its Raft term.
+        var member: Int
+        var term: UInt64 = 0
+        /// The copy of all entries. Its revision is that of its newest entry.
+        var table = RegistryTable()
+        /// A revision of etcd up to which the copy lacks nothing. Other users of etcd move that revision too.
+        var completeAt: UInt64 = 0
+        /// The copy cannot be trusted: it is new, a key was deleted, or etcd was away and may have been restored.
+        var needsFullRead = true
         /// The greatest revision that was seen of each key.
         var revisions: [String: UInt64] = [:]
         /// R12: the last read missed one of them. Nothing is written until a read finds them all.
         var isOutdated = false
         /// The last write that is known.
-        var newest: (key: String, revision: UInt64)?
+        var newest: Write?
+        var lastCheck: (at: ContinuousClock.Instant, failure: RegistryError?)?
+        /// These are signalled when the copy changes.
+        var listeners: [UInt64: AsyncStream<Void>.Continuation] = [:]
+        var reportWait: (@Sendable (RegistryError) -> Void)?
     }
+
+    /// For how long the result of `check` counts.
+    static let checkInterval = Duration.seconds(3)
 
     package let location: String
     let endpoints: [EtcdAddress.Endpoint]
     let messages: EtcdMessages
     let timeout: Duration
     let tls: TLS?
-    let state = Mutex(State())
+    let state: Mutex<State>
 
-    /// - Parameter timeout: for the answer of one member; its disk may be slow.
-    package init(_ address: EtcdAddress, timeout: Duration = .seconds(2), tls: TLS? = nil) {
+    /// - Parameter timeout: for the answer of one member; its disk may be slow, or an election under way.
+    package init(_ address: EtcdAddress, timeout: Duration = .seconds(5), tls: TLS? = nil) {
         self.tls = tls
         self.timeout = timeout
         location = "\(address)"
         endpoints = address.endpoints
         messages = EtcdMessages(prefix: address.prefix)
+        state = Mutex(State(member: .random(in: address.endpoints.indices)))
     }
+
+    /// Makes all calls wait while etcd is unavailable, instead of failing.
+    ///
+    /// - Parameter report: gets each failure; nil = calls fail again.
+    package func waitWhileUnavailable(_ report: (@Sendable (RegistryError) -> Void)?) {
+        state.withLock { $0.reportWait = report }
+    }
+
+    // MARK: Reads
 
     package func read() async throws(RegistryError) -> RegistrySnapshot {
+        try await refresh()
+        return snapshot(since: 0)
+    }
+
+    /// Sends a write whose condition never holds. It needs a quorum, their disks and room, but changes nothing.
+    package func check() async throws(RegistryError) {
+        if let last = state.withLock({ $0.lastCheck }), ContinuousClock.now < last.at + Self.checkInterval {
+            if let failure = last.failure { throw failure }
+            return
+        }
+        let (began, newest) = (ContinuousClock.now, state.withLock { $0.newest })
+        do throws(RegistryError) {
+            let answer = try await call("/v3/kv/txn", messages.trialWrite(reading: newest?.key)).answer
+            let found = answer.responses?.first?.responseRange.map(messages.entries) ?? []
+            try await catchUp(to: answer.revision, found: found.first, expected: newest)
+            state.withLock { $0.lastCheck = (began, nil) }
+        } catch {
+            // A full etcd still answers reads.
+            if !state.withLock({ $0.needsFullRead }) { try? await refresh() }
+            if !Task.isCancelled { state.withLock { $0.lastCheck = (began, error) } }
+            throw error
+        }
+    }
+
+    /// Brings the copy up to a moment after the call began.
+    func refresh() async throws(RegistryError) {
+        let newest = state.withLock { $0.newest }
+        let answer = try await read(messages.read(newest?.key))
+        try await catchUp(to: answer.revision, found: messages.entries(answer).first, expected: newest)
+    }
+
+    /// - Parameters:
+    ///   - revision: that of etcd.
+    ///   - found: what etcd has for the key of the write `expected`.
+    private func catchUp(to revision: UInt64, found: RegistryEntry?, expected: Write?) async throws(RegistryError) {
+        let (needsFullRead, completeAt, copied) = state.withLock {
+            ($0.needsFullRead, $0.completeAt, $0.table.revision)
+        }
+        if needsFullRead || found?.revision ?? 0 < expected?.revision ?? 0 { return try await readAll() }
+        if revision == completeAt { return }
+        let answer = try await read(messages.range(since: copied))
+        take(messages.entries(answer), completeAt: answer.revision)
+    }
+
+    private func readAll() async throws(RegistryError) {
         // Read the known revisions before the request, because answers may arrive out of order.
         let known = state.withLock(\.revisions)
-        let answer = try await call("/v3/kv/range", messages.range(since: 0), isRepeatable: true)
+        // etcd has just answered, so it lives. A busy one needs more time for thousands of entries.
+        let answer = try await read(messages.range(since: 0), timeout: timeout * 6)
         let entries = messages.entries(answer)
         let keptCount = entries.count { entry in known[entry.key].map { entry.revision >= $0 } ?? false }
-        state.withLock { $0.isOutdated = keptCount < known.count }
-        if keptCount < known.count { throw wentBack }
-        learn(entries)
-        return RegistrySnapshot(entries: entries, revision: answer.revision)
+        let isOutdated = keptCount < known.count
+        state.withLock { ($0.isOutdated, $0.needsFullRead) = (isOutdated, isOutdated || $0.needsFullRead) }
+        if isOutdated { throw wentBack }
+        take(entries, completeAt: answer.revision)
+        state.withLock { $0.needsFullRead = $0.isOutdated }
     }
 
-    /// What was written after a revision, and perhaps more.
-    func read(since revision: UInt64) async throws(RegistryError) -> RegistrySnapshot {
-        guard let newest = state.withLock({ $0.isOutdated ? nil : $0.newest }) else { return try await read() }
-        let range = messages.range(since: min(revision, newest.revision - 1))
-        let answer = try await call("/v3/kv/range", range, isRepeatable: true)
-        let entries = messages.entries(answer)
-        guard entries.contains(where: { $0.key == newest.key && $0.revision >= newest.revision }) else {
-            return try await read()
+    private func read(_ range: String, timeout: Duration? = nil) async throws(RegistryError) -> EtcdAnswer {
+        do throws(RegistryError) { return try await call("/v3/kv/range", range, timeout: timeout).answer } catch {
+            // A read changes nothing, so it is never in doubt.
+            throw RegistryError(error.reason, error.message)
         }
-        learn(entries)
-        return RegistrySnapshot(entries: entries, revision: answer.revision)
     }
+
+    /// Adds to the copy all entries that were written after its revision, up to a revision of etcd.
+    func take(_ entries: [RegistryEntry], completeAt revision: UInt64) {
+        learn(entries)
+        let listeners = state.withLock { state in
+            // The copy does not take on etcd's revision: a complete backup may lack the writes of other users.
+            state.table.apply(RegistrySnapshot(entries: entries, revision: entries.last?.revision ?? 0))
+            state.completeAt = revision
+            return Array(state.listeners.values)
+        }
+        if !entries.isEmpty { for listener in listeners { listener.yield() } }
+    }
+
+    func snapshot(since revision: UInt64) -> RegistrySnapshot {
+        state.withLock { RegistrySnapshot(entries: $0.table.entries(since: revision), revision: $0.table.revision) }
+    }
+
+    // MARK: Writes
 
     package func replace(_ changes: [RegistryChange]) async throws(RegistryError) -> [RegistryOutcome] {
-        if state.withLock(\.isOutdated) { _ = try await read() }
+        if state.withLock(\.isOutdated) { try await refresh() }
         var outcomes: [RegistryOutcome] = []
         while outcomes.count < changes.count {
             let part = Self.transaction(of: changes[outcomes.count...])
@@ -75,8 +164,16 @@ package final class EtcdRegistry: Registry {
 
     private func write(_ changes: ArraySlice<RegistryChange>) async throws(RegistryError) -> [RegistryOutcome] {
         let body = messages.transaction(changes, newest: state.withLock(\.newest))
-        let answer = try await call("/v3/kv/txn", body, isRepeatable: false)
-        guard let outcomes = messages.outcomes(answer), outcomes.count == changes.count else { throw wentBack }
+        let (answer, wasRepeated) = try await call("/v3/kv/txn", body)
+        guard var outcomes = messages.outcomes(answer), outcomes.count == changes.count else { throw wentBack }
+        for (index, change) in changes.enumerated() where wasRepeated {
+            // The conflict is with an earlier copy of this request.
+            if case .conflict(let entry?) = outcomes[index], entry.value == change.value,
+                entry.revision > change.expected
+            {
+                outcomes[index] = .written(revision: entry.revision)
+            }
+        }
         for case (let change, .written(let revision)) in zip(changes, outcomes) {
             learn([RegistryEntry(key: change.key, value: [], revision: revision)])
         }
@@ -95,7 +192,7 @@ package final class EtcdRegistry: Registry {
     }
 
     /// No key is ever removed: a process that misses the last of these entries sees an older state.
-    func learn(_ entries: [RegistryEntry]) {
+    private func learn(_ entries: [RegistryEntry]) {
         guard let last = entries.last else { return }
         state.withLock { state in
             for entry in entries { state.revisions[entry.key] = max(entry.revision, state.revisions[entry.key] ?? 0) }

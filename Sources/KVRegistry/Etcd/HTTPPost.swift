@@ -15,7 +15,7 @@ struct HTTPPost {
 
     private typealias Connection = NIOAsyncChannel<HTTPClientResponsePart, HTTPClientRequestPart>
 
-    static let connectTimeout = TimeAmount.seconds(1)
+    static let connectTimeout = TimeAmount.seconds(2)
 
     var endpoint: EtcdAddress.Endpoint
     var tls: EtcdRegistry.TLS?
@@ -23,10 +23,10 @@ struct HTTPPost {
     var body: String
 
     /// - Parameters:
-    ///   - timeout: for the answer, to its end; the connection closes then.
-    ///   - receive: takes the next bytes of the answer.
+    ///   - timeout: for the answer, to its end; the connection closes then. Nil = no limit.
+    ///   - receive: takes the next bytes of the answer, and returns false to close the connection.
     /// - Returns: the status code.
-    func send(timeout: TimeAmount, receive: (ByteBuffer) -> Void) async throws(Failure) -> UInt {
+    func send(timeout: TimeAmount?, receive: (ByteBuffer) -> Bool) async throws(Failure) -> UInt {
         let connection: Connection
         do {
             connection = try await connect()
@@ -34,12 +34,13 @@ struct HTTPPost {
             throw .unreachable(Self.describe(error))
         }
         let channel = connection.channel
-        let deadline = NIODeadline.now() + timeout
-        let timer = channel.eventLoop.scheduleTask(deadline: deadline) { channel.close(promise: nil) }
-        defer { timer.cancel() }
+        let start = NIODeadline.now()
+        let timer = timeout.map { channel.eventLoop.scheduleTask(in: $0) { channel.close(promise: nil) } }
+        defer { timer?.cancel() }
         var failure = "the connection was closed"
         do {
             let status = try await connection.executeThenClose { answer, request in
+                try Task.checkCancellation()
                 try await self.write(to: request)
                 return try await self.read(answer, receive)
             }
@@ -48,20 +49,22 @@ struct HTTPPost {
             failure = Self.describe(error)
         }
         failure += tls == nil ? " (if it speaks TLS, add --etcd-ca)" : " (check --etcd-ca and --etcd-certificate)"
-        if NIODeadline.now() >= deadline { failure = "no answer in \(timeout.nanoseconds / 1_000_000_000) s" }
+        if let timeout, NIODeadline.now() >= start + timeout {
+            failure = "no answer in \(timeout.nanoseconds / 1_000_000_000) s"
+        }
         throw .lost(failure)
     }
 
     /// - Returns: the status code; nil if the end is missing.
     private func read(
         _ answer: NIOAsyncChannelInboundStream<HTTPClientResponsePart>,
-        _ receive: (ByteBuffer) -> Void
+        _ receive: (ByteBuffer) -> Bool
     ) async throws -> UInt? {
         var status: UInt?
         for try await part in answer {
             switch part {
             case .head(let head): status = head.status.code
-            case .body(let bytes): receive(bytes)
+            case .body(let bytes): if !receive(bytes) { return status }
             case .end: return status
             }
         }

@@ -1,0 +1,104 @@
+/// Decides which members of etcd get a request, and when. It has no I/O and no clock.
+///
+/// The request goes to one member, and at each tick to one more. So a dead member costs one tick. A request that a
+/// member has passed to a dead leader is lost without an error. So the call then asks all members for their Raft terms,
+/// and repeats the request where the term has grown. A slow etcd thus gets one copy for each member, and no more.
+struct EtcdCall {
+    enum Reply: Sendable {
+        case answer(EtcdAnswer)
+        /// The request itself is wrong, so no member executes any copy of it.
+        case invalid(RegistryError)
+        /// This member did not execute the request, and asking the others would not help.
+        case refused(RegistryError)
+        /// This member did not get the request.
+        case unsent(String)
+        /// This member may have executed the request.
+        case lost(String)
+        /// As `lost`, but the member lives, and may succeed soon: for example, its leader has changed.
+        case interrupted(String)
+    }
+
+    enum Step {
+        case send(member: Int)
+        /// Ask the member for its term.
+        case probe(member: Int)
+        /// - wasRepeated: another copy of the request may have been executed before.
+        case succeed(member: Int, EtcdAnswer, wasRepeated: Bool)
+        /// - isAway: no member has answered.
+        case fail(RegistryError, isAway: Bool)
+    }
+
+    private struct Member {
+        /// The term in which it last got the request; nil = it gets the request again in any term.
+        var term: UInt64?
+        var isProbed = false
+        var failure = "no answer"
+    }
+
+    private let endpoints: [EtcdAddress.Endpoint]
+    private var members: [Member]
+    private var untried: ArraySlice<Int>
+    /// The copies of the request that wait for their replies.
+    private var openCount = 0
+    /// A copy whose reply was no answer may have been executed.
+    private var isInDoubt = false
+    private var isLate = false
+
+    /// - Parameters:
+    ///   - first: the index of the member to ask first.
+    ///   - term: the newest that is known.
+    init(endpoints: [EtcdAddress.Endpoint], first: Int, term: UInt64) {
+        self.endpoints = endpoints
+        members = endpoints.map { _ in Member(term: term) }
+        untried = endpoints.indices.map { (first + $0) % endpoints.count }[...]
+    }
+
+    /// Call it at the start, and then regularly.
+    /// - Parameter isLate: the call's time is over, so it only waits for the copies that are under way.
+    mutating func tick(isLate: Bool) -> [Step] {
+        self.isLate = isLate
+        if let member = untried.popFirst() { return send(to: member) }
+        if isLate { return failIfOver() }
+        let idle = members.indices.filter { !members[$0].isProbed }
+        for member in idle { members[member].isProbed = true }
+        return idle.map { .probe(member: $0) }
+    }
+
+    /// - Parameter term: nil = the member did not answer.
+    mutating func probed(_ member: Int, term: UInt64?) -> [Step] {
+        members[member].isProbed = false
+        guard let term, !isLate, members[member].term.map({ term > $0 }) ?? true else { return [] }
+        members[member].term = term
+        return send(to: member)
+    }
+
+    mutating func replied(_ member: Int, _ reply: Reply) -> [Step] {
+        openCount -= 1
+        switch reply {
+        case .answer(let answer): return [.succeed(member: member, answer, wasRepeated: isInDoubt || openCount > 0)]
+        case .invalid(let error): return [.fail(error, isAway: false)]
+        case .refused(var error):
+            error.isInDoubt = isInDoubt || openCount > 0
+            return [.fail(error, isAway: false)]
+        case .unsent(let message): members[member].failure = message
+        case .lost(let message): (members[member].failure, isInDoubt) = (message, true)
+        case .interrupted(let message):
+            (members[member].failure, isInDoubt) = (message, true)
+            members[member].term = nil
+        }
+        if let next = untried.popFirst() { return send(to: next) }
+        return failIfOver()
+    }
+
+    private mutating func send(to member: Int) -> [Step] {
+        openCount += 1
+        return [.send(member: member)]
+    }
+
+    private func failIfOver() -> [Step] {
+        guard openCount == 0, isLate || members.allSatisfy({ $0.term != nil }) else { return [] }
+        let failures = zip(endpoints, members).map { "\($0): \($1.failure)" }.joined(separator: "; ")
+        let error = RegistryError(.unavailable, "etcd does not answer (\(failures))", isInDoubt: isInDoubt)
+        return [.fail(error, isAway: true)]
+    }
+}
