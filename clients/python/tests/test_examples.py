@@ -1,0 +1,114 @@
+"""The programs of examples/ and their page, at three servers of which one is killed."""
+
+from __future__ import annotations
+
+import os
+import re
+import runpy
+import signal
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from fakes import patient
+from servers import RealCluster, reserved_port
+
+from shardkv import Client, Do, If, ShardKVError
+
+ROOT = Path(__file__).parents[3]
+PAGE = (ROOT / "examples" / "README.md").read_text(encoding="utf-8")
+SECTIONS = {part.partition("\n")[0]: part for part in PAGE.split("\n## ")[1:] if "```" in part}
+DONE = "the command is done"
+
+
+def blocks(language: str, text: str) -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
+
+
+class Terminal:
+    """A shell, whose programs in the background print into the same file."""
+
+    def __init__(self, folder: Path, url: str) -> None:
+        self._path, self._seen = folder / "terminal", 0
+        environment = os.environ | {"SHARDKV_URL": url, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
+        with self._path.open("ab") as output:
+            self._shell = subprocess.Popen(
+                ["bash"], stdin=subprocess.PIPE, stdout=output, cwd=ROOT, env=environment, start_new_session=True
+            )
+
+    def run(self, command: str, expected: list[str]) -> None:
+        """Programs that run side by side may print their lines in any order."""
+        assert self._shell.stdin
+        self._shell.stdin.write(f"{command}\necho {DONE}\n".encode())
+        self._shell.stdin.flush()
+        end = time.monotonic() + 60
+        while True:
+            lines = self._path.read_text().split("\n")[self._seen : -1]
+            if (DONE in lines and len(lines) > len(expected)) or time.monotonic() > end:
+                break
+            time.sleep(0.02)
+        self._seen += len(lines)
+        pattern = "\n".join(sorted(map(re.escape, [*expected, DONE]))).replace("…", "[0-9]+")
+        assert re.fullmatch(pattern, "\n".join(sorted(lines))), f"{command} printed {lines}"
+
+    def close(self) -> None:
+        os.killpg(self._shell.pid, signal.SIGKILL)
+        self._shell.communicate()
+
+
+def play(session: str, real: RealCluster, folder: Path) -> None:
+    """The node that is first in the URL dies in the middle."""
+    terminal = Terminal(folder, real.url)
+    with reserved_port() as web:
+        session = session.replace("/tmp/", f"{folder}/").replace("8000", str(web.getsockname()[1]))
+        steps = [step.splitlines() for step in f"\n{session}".split("\n$ ")[1:]]
+        try:
+            for number, (command, *expected) in enumerate(steps):
+                if number == len(steps) // 2:
+                    real.kill("n1")
+                terminal.run(command, expected)
+        finally:
+            terminal.close()
+
+
+@pytest.mark.parametrize("title", SECTIONS)
+def test_the_commands_print_what_the_page_says(title: str, real: RealCluster, tmp_path: Path) -> None:
+    (session,) = blocks("console", SECTIONS[title])
+    play(session, real, tmp_path)
+
+
+def test_the_code_of_the_page_is_that_of_the_programs() -> None:
+    assert len(SECTIONS) == 4 and PAGE.count("```") == 4 * len(SECTIONS)
+    for section in SECTIONS.values():
+        (code,), (name,) = blocks("python", section), set(re.findall(r"\((\w+\.py)\)", section))
+        assert code in (ROOT / "examples" / name).read_text(encoding="utf-8")
+
+
+def test_the_calls_of_the_table_run(healthy: RealCluster) -> None:
+    calls = re.findall(r"`([^`]*\bclient\.[^`]*)`", PAGE.partition("## Coming from Redis")[2])
+    assert len(calls) > 20
+    with Client(healthy.url, options=patient()) as client:
+        for call in calls:
+            try:
+                eval(call, {"client": client, "If": If, "Do": Do})
+            except ShardKVError as error:
+                assert "durability" in call and "disk" in error.message, call
+
+
+def test_many_callers_get_exactly_their_limit_and_their_balance_while_a_node_dies(real: RealCluster) -> None:
+    admit = runpy.run_path(str(ROOT / "examples" / "rate_limiter.py"))["admit"]
+    deposit = runpy.run_path(str(ROOT / "examples" / "idempotency.py"))["deposit"]
+
+    def call(number: int) -> str:
+        if number == 60:
+            real.kill("n1")
+        deposit(client, f"user{number % 4}", 1, f"order-{number % 100}")
+        return str(admit(client, f"user{number % 4}", 30))
+
+    with Client(real.url, options=patient(retry_floor=1000)) as client, ThreadPoolExecutor(8) as pool:
+        answers = list(pool.map(call, range(200)))
+        assert [client.get(f"{{user{number}}}:balance") for number in range(4)] == [b"25"] * 4
+    assert sum(answer.startswith("allowed") for answer in answers) == 120
