@@ -80,6 +80,22 @@ async def test_a_call_after_a_rest_finds_the_new_map_and_no_closed_connection(cl
     assert len(cluster.requests(Method.SET)) == 2
 
 
+async def test_a_system_without_poll(cluster: FakeCluster) -> None:
+    async with cluster:
+        lines = await play(
+            """
+            import select, sys
+            from shardkv import Client
+            del select.poll
+            with Client(sys.argv[1], options=PATIENT) as client:
+                client.set("key", bytes(8_000_000))
+                print(len(client.get("key")))
+            """,
+            cluster,
+        )
+    assert lines == ["8000000"]
+
+
 def test_both_clients_have_the_same_calls() -> None:
     def calls(kind: type) -> dict[str, object]:
         functions = inspect.getmembers(kind, inspect.isfunction)

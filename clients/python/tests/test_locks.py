@@ -109,6 +109,14 @@ async def test_a_holder_that_was_paused_knows_it_without_an_answer(
                     lock.check()
 
 
+async def test_a_release_that_finds_another_owner_says_so(cluster: FakeCluster) -> None:
+    async with cluster, cluster.client() as client:
+        with pytest.raises(LockLostError):
+            async with client.lock("key", ttl=600):
+                await client.set("key", "other")
+        assert await client.get("key") == b"other"
+
+
 async def test_a_refusal_that_will_not_pass_ends_the_wait(cluster: FakeCluster) -> None:
     async with cluster, cluster.client() as client:
         cluster["n1"].script = always(Refusal(StatusCode.PERMISSION_DENIED))

@@ -130,7 +130,9 @@ class Connection:
             for answer in answers:
                 answer.end(ReplicaError(StatusCode.RESOURCE_EXHAUSTED, message, Reason.OVERLOADED))
             return
-        timeout_ms = min(max(1, int(timeout * 1000)), _MAX_TIMEOUT_MS)
+        timeout_ms = int(timeout * 1000)
+        if not 0 < timeout_ms <= _MAX_TIMEOUT_MS:
+            timeout_ms = min(max(1, timeout_ms), _MAX_TIMEOUT_MS)
         calls, request_id, frames = self._calls, self._last_id, []
         for answer in answers:
             request = answer.request

@@ -17,7 +17,7 @@ from typing import Self
 from . import arguments, kv_pb2
 from .arguments import Durability, Duration, Key, Value
 from .call_ids import CallSeries, new_client_number
-from .errors import InvalidArgumentError, LockLostError, LockTimeoutError, ShardKVError
+from .errors import ClientClosedError, InvalidArgumentError, LockLostError, LockTimeoutError, ShardKVError
 from .retries import retry_wait
 from .sessions import Session, finish
 from .writes import RunningWrite, WriteRequest
@@ -43,7 +43,7 @@ class _Tenure:
         self.token = 0
         self.renewed_at = -math.inf
         """When the request that granted or last renewed the lock was sent. The server counts from a later time."""
-        self.is_lost = self.is_over = False
+        self.is_granted = self.is_lost = self.is_over = False
         self._session, self._key, self._ttl_ms, self._level = session, key, ttl_ms, level
         self._process = os.getpid()
         with session.link() as link:
@@ -57,7 +57,8 @@ class _Tenure:
     @property
     def is_held(self) -> bool:
         """Once it is false it stays so, even if a late answer says that a renewal succeeded."""
-        self.is_lost |= not self.is_over and (monotonic() >= self.end or self._process != os.getpid())
+        if monotonic() >= self.end or self._process != os.getpid():
+            self.is_lost = True
         return not self.is_lost and not self.is_over
 
     @property
@@ -72,6 +73,7 @@ class _Tenure:
         """Raises ShardKVError. Whatever ends it early, it leaves no lock behind if the cluster can be reached."""
         try:
             await self._wait_for_turn(wait)
+            self.is_granted = True
         except BaseException:
             await self.release()
             raise
@@ -110,23 +112,28 @@ class _Tenure:
         failures = 0
         while self.is_held:
             try:
-                self.is_lost |= not await self._renew(self.end - monotonic()) and not self.is_over
+                if not await self._renew(self.end - monotonic()):
+                    self.is_lost = True
                 return
-            except ShardKVError as error:
-                self.is_lost |= not error.may_pass and not self.is_over
-            with contextlib.suppress(ShardKVError):
-                await self._sleep(min(retry_wait(None, failures), self.end - monotonic()))
+            except ClientClosedError:
+                self.is_lost = True
+            except ShardKVError:
+                with contextlib.suppress(ClientClosedError):
+                    await self._sleep(min(retry_wait(None, failures), self.end - monotonic()))
             failures += 1
 
-    async def release(self) -> None:
-        """If the cluster cannot be reached, the lock expires by itself. A forked child leaves it to its parent."""
+    async def release(self) -> bool:
+        """Returns false if the lock turns out not to be this owner's. If no node answers, it expires by itself."""
         self.is_over = True
         if self._process != os.getpid():
-            return
+            return False  # a forked child leaves it to its parent
         request = kv_pb2.DeleteRequest(key=self._key, condition=kv_pb2.Condition(value=self.owner))
-        with contextlib.suppress(ShardKVError):
-            await self._write(request, self._session.options.timeout, 0.0, self._series)
-            self._spares.append(self._series)
+        try:
+            response = await self._write(request, self._session.options.timeout, 0.0, self._series)
+        except ShardKVError:
+            return True
+        self._spares.append(self._series)
+        return not response.condition_failed
 
     async def _renew(self, timeout: float, series: CallSeries | None = None) -> bool:
         """Returns whether this owner still has the lock."""
@@ -189,7 +196,7 @@ class _Lock(ABC):
     @property
     def is_held(self) -> bool:
         """False from the moment at which the lock may have expired, also if this process was paused."""
-        return self._tenure is not None and self._tenure.token != 0 and self._tenure.is_held
+        return self._tenure is not None and self._tenure.is_granted and self._tenure.is_held
 
     def check(self) -> None:
         """Raises LockLostError unless the lock is held."""
@@ -243,7 +250,7 @@ class Lock(_Lock):
         tenure = self._begun()
         was_held = tenure.is_held
         self._released.set()
-        finish(tenure.release())
+        was_held &= finish(tenure.release())
         if not was_held and kind is None:
             raise LockLostError(self.key)
 
@@ -276,7 +283,7 @@ class AsyncLock(_Lock):
         was_held = tenure.is_held
         self._keeper.cancel()
         is_own_cancellation = self._has_cancelled and self._holder.uncancel() <= self._cancellations
-        await tenure.release()
+        was_held &= await tenure.release()
         if not was_held and (kind is None or (kind is asyncio.CancelledError and is_own_cancellation)):
             raise LockLostError(self.key) from error
 

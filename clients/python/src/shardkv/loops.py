@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import heapq
 import itertools
-import selectors
+import select
 from collections.abc import Callable
-from selectors import EVENT_READ, EVENT_WRITE
-from time import monotonic
+from time import monotonic, sleep
 from typing import Protocol
 
 Callback = Callable[[], object]
+_READ, _WRITE = 1, 4
+"""POLLIN and POLLOUT. Each other event is an error, which concerns the reader and the writer."""
 
 
 class Timer(Protocol):
@@ -41,13 +42,31 @@ class _Timer:
         self.callback = None
 
 
+class _Select:
+    """Stands in for `select.poll`, which Windows and eventlet lack."""
+
+    def __init__(self) -> None:
+        self._events: dict[int, int] = {}
+        self.register, self.unregister = self._events.__setitem__, self._events.__delitem__
+
+    def poll(self, milliseconds: float) -> list[tuple[int, int]]:
+        if not self._events:
+            sleep(milliseconds / 1000)
+            return []
+        readers, writers = (
+            [each for each, events in self._events.items() if events & kind] for kind in (_READ, _WRITE)
+        )
+        readable, writable, failed = select.select(readers, writers, writers, milliseconds / 1000)
+        return [*((each, _READ) for each in readable), *((each, _WRITE) for each in {*writable, *failed})]
+
+
 class CallerLoop:
     """Runs only while a call waits in it. The kernel keeps no state of it, so a forked child disturbs no parent."""
 
     def __init__(self) -> None:
-        self._selector = getattr(selectors, "PollSelector", selectors.SelectSelector)()
-        self._callbacks: dict[int, dict[int, Callback]] = {}
-        """By descriptor and event."""
+        self._poll = select.poll() if hasattr(select, "poll") else _Select()
+        self._readers: dict[int, Callback] = {}
+        self._writers: dict[int, Callback] = {}
         self._soon: list[Callback] = []
         self._timers: list[tuple[float, int, _Timer]] = []
         self._order = itertools.count()
@@ -62,16 +81,20 @@ class CallerLoop:
         return timer
 
     def add_reader(self, descriptor: int, callback: Callback, /) -> None:
-        self._change(descriptor, EVENT_READ, callback)
+        self._readers[descriptor] = callback
+        self._register(descriptor)
 
     def add_writer(self, descriptor: int, callback: Callback, /) -> None:
-        self._change(descriptor, EVENT_WRITE, callback)
+        self._writers[descriptor] = callback
+        self._register(descriptor)
 
     def remove_reader(self, descriptor: int, /) -> None:
-        self._change(descriptor, EVENT_READ, None)
+        if self._readers.pop(descriptor, None):
+            self._register(descriptor)
 
     def remove_writer(self, descriptor: int, /) -> None:
-        self._change(descriptor, EVENT_WRITE, None)
+        if self._writers.pop(descriptor, None):
+            self._register(descriptor)
 
     def run_soon(self) -> None:
         """Runs what `call_soon` was given."""
@@ -83,24 +106,19 @@ class CallerLoop:
         timers = self._timers
         if timers and timers[0][0] < until:
             until = timers[0][0]
-        for key, events in self._selector.select(until - monotonic()):
-            callbacks = key.data
-            if events & EVENT_READ and EVENT_READ in callbacks:
-                callbacks[EVENT_READ]()
-            if events & EVENT_WRITE and EVENT_WRITE in callbacks:
-                callbacks[EVENT_WRITE]()
+        seconds = until - monotonic()
+        for descriptor, events in self._poll.poll(seconds * 1000 if seconds > 0 else 0):
+            if events != _WRITE and descriptor in self._readers:
+                self._readers[descriptor]()
+            if events != _READ and descriptor in self._writers:
+                self._writers[descriptor]()
         self.polled_at = now = monotonic()
         while timers and timers[0][0] <= now:
             if callback := heapq.heappop(timers)[2].callback:
                 callback()
 
-    def _change(self, descriptor: int, event: int, callback: Callback | None) -> None:
-        callbacks = self._callbacks.pop(descriptor, {})
-        if callbacks:
-            self._selector.unregister(descriptor)
-        callbacks.pop(event, None)
-        if callback:
-            callbacks[event] = callback
-        if callbacks:
-            self._callbacks[descriptor] = callbacks
-            self._selector.register(descriptor, sum(callbacks), callbacks)
+    def _register(self, descriptor: int) -> None:
+        if events := (descriptor in self._readers) * _READ | (descriptor in self._writers) * _WRITE:
+            self._poll.register(descriptor, events)
+        else:
+            self._poll.unregister(descriptor)

@@ -28,7 +28,7 @@ def get_request(key: bytes) -> bytes:
 
 def first_patience(options: Options, timeout: float, members: int) -> float:
     """How long a read waits for its first replica alone."""
-    return min(options.attempt_timeout, timeout / members, options.hedge_after or math.inf)
+    return min(options.attempt_timeout, timeout / members, options.hedge_after or timeout)
 
 
 async def get(link: Link, key: bytes, request: bytes, timeout: float) -> kv_pb2.GetResponse:

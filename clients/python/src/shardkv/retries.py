@@ -44,7 +44,8 @@ class RetryBudget:
 
     def deposit(self) -> None:
         """A request was made."""
-        self._earned = min(self._earned + self._ratio, self.MAX_EARNED)
+        if self._earned < self.MAX_EARNED:
+            self._earned = min(self._earned + self._ratio, self.MAX_EARNED)
 
     def withdraw(self) -> bool:
         """Whether one more retry may be made."""

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Coroutine
 from time import monotonic
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, TypeVar
 from weakref import ref
 
 from . import forks
@@ -221,5 +221,5 @@ def finish(call: Coroutine[Any, Any, Result]) -> Result:
     try:
         call.send(None)
     except StopIteration as done:
-        return cast("Result", done.value)
+        return done.value  # type: ignore[no-any-return]
     raise AssertionError("a blocking call was suspended")
