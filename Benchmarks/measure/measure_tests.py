@@ -64,6 +64,11 @@ class GeneratorTests(unittest.TestCase):
             self.expect(cluster.routed(), 0, '"ops":300,', keys=300, get_percent=50, depth=16, requests=300)
             self.expect(cluster.nodes["n1"], 1, "failed", "load", keys=300, view=1)
 
+    def test_increments_are_counted(self) -> None:
+        with Cluster(1, in_a_ring(1, shards=1, replicas=1)) as cluster:
+            self.expect(cluster.nodes["n1"], 0, '"ops":300,', increment=True, keys=1, depth=4, requests=300)
+            self.assertEqual(cluster.command("contents", 1, "--node", "n1").split()[1], "300")
+
     def test_a_mix_reads_the_keys_that_it_writes(self) -> None:
         with one_node() as server:
             self.expect(server, 1, "not found", keys=10, get_percent=50, requests=1000)
@@ -86,6 +91,7 @@ class FigureTests(unittest.TestCase):
             ["isolation", "--only=status", "--seconds=0.05"],
             ["tls", "--only=cpu", "--rounds=1", "--seconds=0.05"],
             ["replication", "--only=zipf", "--rounds=1", "--seconds=0.05"],
+            ["calls", "--only=lock"],
             ["moves", "--only=step"],
             ["protection", "--only=one-stops"],
             ["experiments", "--only=move", "--seconds=2"],

@@ -46,7 +46,7 @@ static _Noreturn void fail(const char *what) {
 
 static void count_error(Load *load, const char *what, const Waiting *request, const Reply *reply) {
     if (load->result->errors++ > 0) return;
-    static const char *const names[] = { "get", "set", "delete" };
+    static const char *const names[] = { "get", "set", "delete", "increment" };
     int count = reply->kind == REPLY_ERROR ? (int)(reply->count < 80 ? reply->count : 80) : 0;
     snprintf(
         load->result->first_error, sizeof load->result->first_error, "%s of key %llu: %s%s%.*s",
@@ -99,6 +99,7 @@ static void issue(Load *load, uint32_t client, uint64_t started) {
     const Options *options = load->options;
     Operation operation = OPERATION_SET;
     if (load->options->command == COMMAND_DELETE) operation = OPERATION_DELETE;
+    else if (load->options->increments) operation = OPERATION_INCREMENT;
     else if (load->options->get_percent == 100) operation = OPERATION_GET;
     else if (load->options->get_percent > 0
              && (int)random_below(&load->random, 100) < load->options->get_percent) operation = OPERATION_GET;

@@ -23,6 +23,7 @@ static const char usage[] =
     "  --replicas N,N,…                 with --primaries: more nodes. Gets go to any node, so all need all shards\n"
     "  --tls: speak TLS, and accept any certificate (not for wait)\n"
     "  --get-percent N [100]            the other requests are Sets\n"
+    "  --increment: all requests add 1 to a counter (kv, resp)\n"
     "  --keys N [100000]                --distribution uniform|zipf|sequential [uniform]\n"
     "  --first N [0]                    --stride N [1]: of sequential keys\n"
     "  --value-bytes N or MIN-MAX [32]  --size-salt N [0]: another one gives each key another size\n"
@@ -68,7 +69,7 @@ enum {
     OPTION_PROTOCOL = 256, OPTION_HOST, OPTION_PORT, OPTION_PID, OPTION_GET_PERCENT, OPTION_KEYS, OPTION_FIRST,
     OPTION_STRIDE, OPTION_DISTRIBUTION, OPTION_VALUE_BYTES, OPTION_SIZE_SALT, OPTION_CONNECTIONS, OPTION_DEPTH,
     OPTION_RATE, OPTION_SECONDS, OPTION_WARMUP, OPTION_REQUESTS, OPTION_TTL, OPTION_TTL_SPREAD, OPTION_VIEW, OPTION_SEED,
-    OPTION_TIME_LIMIT, OPTION_SHARDS, OPTION_PRIMARIES, OPTION_REPLICAS, OPTION_TLS, OPTION_HELP,
+    OPTION_TIME_LIMIT, OPTION_SHARDS, OPTION_PRIMARIES, OPTION_REPLICAS, OPTION_TLS, OPTION_INCREMENT, OPTION_HELP,
 };
 
 static const struct option long_options[] = {
@@ -79,6 +80,7 @@ static const struct option long_options[] = {
     { "primaries", required_argument, NULL, OPTION_PRIMARIES },
     { "replicas", required_argument, NULL, OPTION_REPLICAS },
     { "tls", no_argument, NULL, OPTION_TLS },
+    { "increment", no_argument, NULL, OPTION_INCREMENT },
     { "pid", required_argument, NULL, OPTION_PID },
     { "get-percent", required_argument, NULL, OPTION_GET_PERCENT },
     { "keys", required_argument, NULL, OPTION_KEYS },
@@ -137,6 +139,7 @@ static void apply(Options *options, int option, char *value, uint64_t *salt) {
         for (char *port; (port = strsep(&value, ",")) != NULL;) node_at(options, port);
         break;
     case OPTION_TLS: options->uses_tls = true; break;
+    case OPTION_INCREMENT: options->increments = true; break;
     case OPTION_PID: options->pid = (int)whole(value, 1, 1 << 30); break;
     case OPTION_GET_PERCENT: options->get_percent = (int)whole(value, 0, 100); break;
     case OPTION_KEYS: options->keys = whole(value, 1, many); break;
@@ -178,6 +181,9 @@ Options options_parse(int count, char **arguments) {
     if (optind != count - 1) fail("expected one command", "see --help");
     options.command = (Command)index_of(arguments[optind], commands, 4);
     if (options.protocol == NULL || options.port == 0) fail("needed", "--protocol and --port");
+    if (options.increments && options.protocol != &protocol_kv && options.protocol != &protocol_resp) {
+        fail("--increment needs", "--protocol kv or resp");
+    }
     if (options.primaries == NULL && options.port_count > 0) fail("--replicas needs", "--primaries");
     if (options.port_count > 1 && options.rate > 0) fail("--rate needs", "one node");
     if (options.port_count == 0) options.ports[options.port_count++] = options.port;

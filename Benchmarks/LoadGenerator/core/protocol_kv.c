@@ -5,7 +5,7 @@
 #include "protocol.h"
 
 enum { FRAME_HELLO = 1, FRAME_REQUEST = 2, FRAME_RESPONSE = 3, FRAME_PING = 5, FRAME_GO_AWAY = 6 };
-enum { METHOD_GET = 0, METHOD_SET = 1, METHOD_DELETE = 2 };
+enum { METHOD_GET = 0, METHOD_SET = 1, METHOD_DELETE = 2, METHOD_INCREMENT = 11 };
 enum { WIRE_VARINT = 0, WIRE_FIXED64 = 1, WIRE_BYTES = 2 };
 enum { REQUEST_TIMEOUT_MILLISECONDS = 1000, STATUS_TOO_OLD = 9 | 3 << 8 };
 
@@ -63,6 +63,11 @@ static size_t encode(RequestContext *context, const Request *request, uint8_t *b
     } else if (request->operation == OPERATION_DELETE) {
         method = METHOD_DELETE;
         end = append_call(append_fixed64(end, 2, context->view), 3, &request->call);
+    } else if (request->operation == OPERATION_INCREMENT) {
+        method = METHOD_INCREMENT;
+        // The amount is a sint64, which has 2 for 1.
+        end = append_varint(append_varint(end, 2, 2), 3, ttl_milliseconds(context, request->key));
+        end = append_call(append_fixed64(end, 4, context->view), 5, &request->call);
     }
     store32(bytes, (uint32_t)(end - bytes) - FRAME_HEADER_BYTES);
     store32(bytes + 4, FRAME_REQUEST | method << 16);
@@ -71,12 +76,14 @@ static size_t encode(RequestContext *context, const Request *request, uint8_t *b
     return (size_t)(end - bytes);
 }
 
-/// A GetResponse has a value (unless it is empty) and was_found (if true); the others have no bytes.
+/// A GetResponse has a value (unless it is empty) and was_found (if true). The result of a write that has
+/// happened is empty, or begins with the version or with was_found.
 static void read_payload(const uint8_t *payload, size_t count, Reply *reply) {
     static const uint8_t problem[] = "no such reply";
-    *reply = (Reply){ .kind = count == 0 ? REPLY_DONE : REPLY_ERROR, .id = reply->id,
+    bool is_done = count == 0 || payload[0] == TAG(2, WIRE_FIXED64) || payload[0] == TAG(3, WIRE_VARINT);
+    *reply = (Reply){ .kind = is_done ? REPLY_DONE : REPLY_ERROR, .id = reply->id,
                       .bytes = problem, .count = sizeof problem - 1 };
-    if (count == 0) return;
+    if (is_done) return;
     const uint8_t *value = payload;
     uint64_t value_bytes = 0;
     size_t place = 0;

@@ -62,6 +62,10 @@ static size_t encode_resp(RequestContext *context, const Request *request, uint8
         end = append_key(append(end, "*2\r\n$3\r\nDEL\r\n$16\r\n"), request->key);
         end = append(end, "\r\n");
         break;
+    case OPERATION_INCREMENT:
+        end = append_key(append(end, "*2\r\n$4\r\nINCR\r\n$16\r\n"), request->key);
+        end = append(end, "\r\n");
+        break;
     case OPERATION_SET:
         end = append(end, context->ttl_milliseconds > 0 ? "*5" : "*3");
         end = append_key(append(end, "\r\n$3\r\nSET\r\n$16\r\n"), request->key);
@@ -97,6 +101,7 @@ static size_t encode_memcached(RequestContext *context, const Request *request, 
     case OPERATION_DELETE:
         end = append(append_key(append(end, "md "), request->key), "\r\n");
         break;
+    case OPERATION_INCREMENT: break;
     case OPERATION_SET:
         end = append_key(append(end, "ms "), request->key);
         end = append_number(append(end, " "), request->value_bytes);

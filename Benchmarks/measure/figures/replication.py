@@ -180,8 +180,8 @@ def replicating(report: Report, options: Namespace) -> None:
 
 
 def conditional_sets(key: bytes, value: bytes) -> Writer:
-    """First if_absent, then if_version. Each key has a client of its own."""
-    kv, condition = messages(), {"if_absent": True}
+    """First if the key is absent, then if it has the last version. Each key has a client of its own."""
+    kv, condition = messages(), {"condition": {"absent": True}}
     call = kv.CallId(client=int.from_bytes(key[:8], "little") | 1)
     while True:
         call.number += 1
@@ -190,7 +190,7 @@ def conditional_sets(key: bytes, value: bytes) -> Writer:
         answer = kv.SetResponse.FromString((yield request.SerializeToString()))
         if answer.condition_failed:
             raise MeasureError(f"a conditional Set changed nothing: {answer}")
-        condition = {"if_version": answer.version}
+        condition = {"condition": {"version": answer.version}}
 
 
 def write(connect: Callable[[], Connection], writer: Callable[[bytes, bytes], Writer], seconds: float) -> Result:

@@ -26,6 +26,8 @@ typedef struct {
     int pid;
     /// Gets per hundred requests; the others are Sets.
     int get_percent;
+    /// All requests add 1 to a counter.
+    bool increments;
     uint64_t keys, first, stride;
     Distribution distribution;
     ValueSizes value_sizes;

@@ -5,7 +5,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-typedef enum { OPERATION_GET, OPERATION_SET, OPERATION_DELETE } Operation;
+typedef enum { OPERATION_GET, OPERATION_SET, OPERATION_DELETE, OPERATION_INCREMENT } Operation;
 
 /// Names a write: CallId of kv.proto.
 typedef struct {
@@ -34,7 +34,7 @@ typedef struct {
 
 typedef enum {
     REPLY_VALUE,
-    /// A Set or Delete was carried out; from our own server also: a Get found nothing (no payload says both).
+    /// A write was carried out; from our own server also: a Get found nothing (no payload says both).
     REPLY_DONE,
     REPLY_MISSING,
     /// The shard has not executed the write, because its call began too early.
