@@ -12,6 +12,9 @@ package protocol CallPlan: Sendable {
     /// Milliseconds, as `CallContext.now`.
     var deadline: UInt64 { get }
 
+    /// How long servers may hold the requests; nil = they answer at once.
+    var hold: Hold? { get }
+
     /// What to do now.
     mutating func next(_ context: CallContext) -> CallStep<Request, Output>
 
@@ -30,6 +33,7 @@ package protocol CallPlan: Sendable {
 }
 
 extension CallPlan {
+    package var hold: Hold? { nil }
     package func offerEnded(_ number: Int, _ result: Result<ReplicateSetResponse, RPCError>) {}
     package func close() {}
 }

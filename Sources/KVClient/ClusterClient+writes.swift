@@ -3,16 +3,17 @@ package import KVWire
 internal import Synchronization
 
 extension ClusterClient {
-    /// Brings a Set or a Delete to all replicas of its key.
+    /// Brings a write to all replicas of its key.
     /// - Parameters:
     ///   - request: without a call id.
+    ///   - timeoutMilliseconds: for a Lock, it counts from the end of the request's wait.
     ///   - completion: is called once, on any thread, perhaps before this returns.
     /// - Returns: what cancels the call.
     @discardableResult
     package func write<Request: MutationRequest>(
         _ request: Request,
         timeoutMilliseconds: UInt64,
-        _ completion: @escaping @Sendable (Result<WriteOutcome, CallFailure>) -> Void
+        _ completion: @escaping @Sendable (Result<MutationResponse, CallFailure>) -> Void
     ) -> @Sendable () -> Void {
         do throws(CallFailure) {
             _ = try admit(request)
@@ -29,9 +30,10 @@ extension ClusterClient {
     package func write<Request: MutationRequest>(
         _ request: Request,
         timeoutMilliseconds: UInt64
-    ) async throws(CallFailure) -> WriteOutcome {
+    ) async throws(CallFailure) -> MutationResponse {
         let now = time.monotonicMicroseconds
-        guard let route = try admit(request), !replicates(request), timeoutMilliseconds > 0 else {
+        guard let route = try admit(request), !replicates(request), timeoutMilliseconds > 0, Request.method != .lock
+        else {
             return try await end(of: call(request, timeoutMilliseconds, began: now / 1000))
         }
         var request = request
@@ -50,7 +52,7 @@ extension ClusterClient {
             case .answered(let response):
                 answered(sent)
                 calls.end(request.call, route.shard)
-                return WriteOutcome(response)
+                return response
             case .late(let late): follow = late
             }
         } catch {
@@ -95,12 +97,14 @@ extension ClusterClient {
         began: UInt64,
         _ opening: RunningCall<WritePlan<Request>, Sender, Time>.Opening? = nil
     ) -> RunningCall<WritePlan<Request>, Sender, Time> {
+        let hold = Hold(request, now: began)
         let plan = WritePlan(
             request,
             calls: calls,
             replicates: replicates(request),
-            deadline: saturatingSum(began, timeoutMilliseconds),
-            attemptMilliseconds: attemptMilliseconds
+            deadline: saturatingSum(hold?.end ?? began, timeoutMilliseconds),
+            attemptMilliseconds: attemptMilliseconds,
+            hold: hold
         )
         #if ABLATIONS
             .without(ablations.withLock { $0 })

@@ -20,6 +20,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     let hedging: Hedging
     let routing: Mutex<Routing>
     let viewSearch = ViewSearch()
+    let heldRequests = HeldRequests()
     let mapFetch: MapFetch
     let observer: (any ClientObserver)?
     #if ABLATIONS

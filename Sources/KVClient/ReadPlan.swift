@@ -16,6 +16,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     }
 
     package let deadline: UInt64
+    package let hold: Hold?
     private let request: Request
     private let attemptMilliseconds: UInt64
     private let hedgeMilliseconds: UInt64?
@@ -44,6 +45,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         deadline: UInt64,
         attemptMilliseconds: UInt64,
         hedgeMilliseconds: UInt64? = nil,
+        hold: Hold? = nil,
         order: @escaping @Sendable (Route) -> [String] = { $0.members },
         fault: @escaping @Sendable (Request.Response) -> RPCError? = { _ in nil }
     ) {
@@ -51,6 +53,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         self.deadline = deadline
         self.attemptMilliseconds = attemptMilliseconds
         self.hedgeMilliseconds = hedgeMilliseconds
+        self.hold = hold
         self.order = order
         self.fault = fault
     }
@@ -121,10 +124,10 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     private mutating func ask(_ index: Int, now: UInt64) -> CallStep<Request, Request.Response> {
         let left = candidates.count { !$0.isUnderWay && $0.askAt == 0 }
         let lateAfter = Self.lateAfter(left: deadline - now, nodes: left, attemptMilliseconds: attemptMilliseconds)
-        moreAt = now + (asked.isEmpty ? min(lateAfter, hedgeMilliseconds ?? lateAfter) : lateAfter)
+        moreAt = max(now, hold?.end ?? 0) + (asked.isEmpty ? min(lateAfter, hedgeMilliseconds ?? lateAfter) : lateAfter)
         candidates[index].isUnderWay = true
         asked.append(candidates[index].node)
-        return .ask(node: candidates[index].node, request)
+        return .ask(node: candidates[index].node, hold?.shorten(request, now: now) ?? request)
     }
 
     /// The one whose turn it is: those that were not asked yet come first.

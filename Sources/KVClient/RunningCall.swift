@@ -130,7 +130,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             let step = state.plan.next(client.context(route, now: now / 1000))
             switch step {
             case .ask(let name, _):
-                let request = SentRequest(Plan.Request.method, to: client.nodes.state(of: name), at: now)
+                let node = client.nodes.state(of: name)
+                let request = SentRequest(Plan.Request.method, to: node, at: now, isHeld: state.plan.hold != nil)
                 state.attempts.append(Attempt(request: state.opening?.request ?? request))
             case .offer(let name, _):
                 let request = SentRequest(.replicateSet, to: client.nodes.state(of: name), at: now)
@@ -149,14 +150,24 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         now: UInt64,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        let (sent, deadline) = state.withLock { ($0.attempts[number].request, $0.plan.deadline) }
+        let (sent, deadline, route) = state.withLock { ($0.attempts[number].request, $0.plan.deadline, $0.route) }
         let cancel: @Sendable () -> Void
         if let follow {
             cancel = follow(completion)
         } else {
             client.began(sent)
             let timeout = UInt32(clamping: max(1, deadline - min(deadline, now)))
-            cancel = client.sender.start(request, to: sent.node.name, timeoutMilliseconds: timeout, completion)
+            if sent.isHeld, let shard = route?.shard {
+                cancel = client.startHeld(
+                    request,
+                    to: sent.node,
+                    shard: shard,
+                    timeoutMilliseconds: timeout,
+                    completion
+                )
+            } else {
+                cancel = client.sender.start(request, to: sent.node.name, timeoutMilliseconds: timeout, completion)
+            }
         }
         let isLeft = state.withLock { state in
             guard state.attempts[number].isUnderWay else { return false }

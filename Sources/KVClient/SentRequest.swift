@@ -6,9 +6,12 @@ struct SentRequest: Sendable {
     let method: Method
     /// When it left, in microseconds.
     let at: UInt64
+    /// The node may hold it. Then it counts neither as load, nor as a sample of the latency.
+    let isHeld: Bool
     private let signCount: UInt64
 
-    init(_ method: Method, to node: NodeState, at now: UInt64) {
+    init(_ method: Method, to node: NodeState, at now: UInt64, isHeld: Bool = false) {
+        self.isHeld = isHeld
         self.node = node
         self.method = method
         at = now
@@ -25,7 +28,7 @@ struct SentRequest: Sendable {
 extension ClusterClient {
     /// It is about to leave.
     func began(_ request: SentRequest) {
-        request.node.began()
+        if !request.isHeld { request.node.began() }
         if let observer { observer.asked(request.node.name, request.method) }
     }
 
@@ -34,9 +37,9 @@ extension ClusterClient {
     @discardableResult
     func answered(_ request: SentRequest) -> UInt64 {
         let now = time.monotonicMicroseconds
-        request.node.answered(began: request.at, now: now)
+        if !request.isHeld { request.node.answered(began: request.at, now: now) }
         nodes.answered(request.node, now: now)
-        if let observer {
+        if let observer, !request.isHeld {
             observer.answered(request.node.name, request.method, microseconds: now - min(now, request.at))
         }
         return now
@@ -47,7 +50,7 @@ extension ClusterClient {
         let (node, now) = (request.node, time.monotonicMicroseconds)
         // A refusal is always quick, so it is no sample of the latency.
         let waited = error.code == .deadlineExceeded || error.code == .cancelled ? now - min(now, request.at) : nil
-        node.ended(waited: waited, now: now)
+        if !request.isHeld { node.ended(waited: waited, now: now) }
         if let observer { observer.failed(node.name, error) }
         if error.isFaultOfNode {
             // A node that answers other requests is not silent, however long this one takes.
@@ -60,7 +63,7 @@ extension ClusterClient {
     /// It has waited for some time: a node that has not sent anything for as long as an attempt may take is left out of
     /// reads.
     func checkSilence(_ request: SentRequest, now: UInt64) {
-        if request.silence(now: now) >= attemptMilliseconds * 1000 {
+        if !request.isHeld, request.silence(now: now) >= attemptMilliseconds * 1000 {
             nodes.failed(nodes.state(of: request.node.name), isSilence: true, now: now)
         }
     }

@@ -1,20 +1,7 @@
-package import KVCore
+internal import KVCore
 internal import KVWire
 
-/// The outcome of a write.
-package enum WriteOutcome: Sendable, Hashable {
-    /// It took effect. The version is `.none` unless the request asked for it.
-    case written(Version)
-    /// The condition did not hold, and nothing was changed.
-    /// - Parameter current: the version of the key's value; `.none` = the key has no value.
-    case conditionFailed(current: Version)
-
-    init(_ response: MutationResponse) {
-        self = response.isConditionFailed ? .conditionFailed(current: response.version) : .written(response.version)
-    }
-}
-
-/// Sends a Set or a Delete to the primary of its shard, again and again, until it is answered (S5).
+/// Sends a write to the primary of its shard, again and again, until it is answered (S5).
 ///
 /// Every attempt carries the same call id, so the write takes effect once. If the primary does not answer, the client
 /// looks for a newer view, and also sends the call through another member. A replicating client first offers a Set to
@@ -49,6 +36,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     }
 
     let deadline: UInt64
+    let hold: Hold?
     #if ABLATIONS
         private var ablations: Set<ClientAblation> = []
     #endif
@@ -76,13 +64,21 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     private var detourAt: UInt64 = 0
     private var isOutOfBudget = false
     private var failures: [CallFailure.Replica] = []
-    private var outcome: Result<WriteOutcome, CallFailure>?
+    private var outcome: Result<MutationResponse, CallFailure>?
 
     /// - Parameters:
     ///   - request: gets its call id from `calls`, unless it has one from there.
     ///   - replicates: offer the request to all replicas first. It must be a Set that ReplicateSet allows.
     ///   - attemptMilliseconds: how long the primary may take before the client looks for another way.
-    init(_ request: Request, calls: CallIDs, replicates: Bool, deadline: UInt64, attemptMilliseconds: UInt64) {
+    init(
+        _ request: Request,
+        calls: CallIDs,
+        replicates: Bool,
+        deadline: UInt64,
+        attemptMilliseconds: UInt64,
+        hold: Hold? = nil
+    ) {
+        self.hold = hold
         self.request = request
         self.calls = calls
         self.replicates = replicates
@@ -98,7 +94,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         }
     #endif
 
-    mutating func next(_ context: CallContext) -> CallStep<Request, WriteOutcome> {
+    mutating func next(_ context: CallContext) -> CallStep<Request, MutationResponse> {
         let shard = shard ?? context.route.shard
         self.shard = shard
         if outcome == nil, let error = tooOld, isInDoubt || !mayHaveHappened { renew(after: error, context) }
@@ -114,7 +110,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         }
         if last.isUnderWay {
             let isSilent = context.route.nodes[0].isSilent
-            let lateAt = last.sentAt + (isSilent ? shortWait : attemptMilliseconds)
+            let lateAt = isSilent ? last.sentAt + shortWait : max(last.sentAt, hold?.end ?? 0) + attemptMilliseconds
             if context.now < lateAt { return .wait(until: lateAt) }
             return wait(until: context.now + attemptMilliseconds, takesDetour: isSilent, context)
         }
@@ -133,7 +129,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     mutating func ended(_ number: Int, _ result: Result<MutationResponse, RPCError>, _ context: CallContext) {
         attempts[number].isUnderWay = false
         switch result {
-        case .success(let response): outcome = .success(WriteOutcome(response))
+        case .success(let response): outcome = .success(response)
         case .failure(let error):
             attempts[number].error = error
             if outcome == nil { failed(attempts[number], error, context) }
@@ -154,7 +150,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             // The primary is asked first.
             if ablations.contains(.allWitness), number == 0 { offer?.missing = 0 }
         #endif
-        if offer?.missing == 0 { outcome = .success(.written(.none)) }
+        if offer?.missing == 0 { outcome = .success(MutationResponse()) }
     }
 
     func failure(_ error: RPCError) -> CallFailure {
@@ -192,11 +188,11 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         _ node: String,
         _ path: Attempt.Path,
         _ context: CallContext
-    ) -> CallStep<Request, WriteOutcome> {
+    ) -> CallStep<Request, MutationResponse> {
         attempts.append(Attempt(node: node, path: path, view: context.route.view, sentAt: context.now))
         let isForwarded = path == .detour || isUnreachable && !context.route.hasView
         request.view = isForwarded ? View.Number.none : context.route.view
-        return .ask(node: node, request)
+        return .ask(node: node, hold?.shorten(request, now: context.now) ?? request)
     }
 
     /// Waits for the primary, or for a newer view.
@@ -205,7 +201,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         until: UInt64,
         takesDetour: Bool,
         _ context: CallContext
-    ) -> CallStep<Request, WriteOutcome> {
+    ) -> CallStep<Request, MutationResponse> {
         let until = min(until, deadline)
         guard takesDetour, context.route.hasView else { return .wait(until: until, looksForView: true) }
         let detours = attempts.filter { $0.path == .detour }
@@ -219,7 +215,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     }
 
     /// - Returns: nil = the call goes on as an ordinary Set.
-    private mutating func offerStep(_ context: CallContext) -> CallStep<Request, WriteOutcome>? {
+    private mutating func offerStep(_ context: CallContext) -> CallStep<Request, MutationResponse>? {
         let route = context.route
         if attempts.isEmpty, route.hasView, route.nodes.count + route.joining.count > 1,
             var set = request as? SetRequest

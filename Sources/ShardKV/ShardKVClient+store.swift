@@ -26,16 +26,15 @@ extension ShardKVClient: KeyValueStore {
     ) async throws(ShardKVError) -> Entry.Version? {
         var request = try SetRequest(key, value, options, configuration)
         request.withVersion = true
-        guard case .written(let version) = try await write(request, options.timeout) else { return nil }
-        return version.rawValue
+        let response = try await write(request, options.timeout)
+        return response.isConditionFailed ? nil : response.version.rawValue
     }
 
     /// See `KeyValueStore`.
     /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     @discardableResult
     public func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
-        if case .written = try await write(DeleteRequest(key, options, configuration), options.timeout) { return true }
-        return false
+        try await !write(DeleteRequest(key, options, configuration), options.timeout).isConditionFailed
     }
 
     @inline(__always)
@@ -53,7 +52,7 @@ extension ShardKVClient: KeyValueStore {
     func write(
         _ request: some MutationRequest,
         _ timeout: Duration?
-    ) async throws(ShardKVError) -> WriteOutcome {
+    ) async throws(ShardKVError) -> MutationResponse {
         do throws(CallFailure) {
             return try await cluster.write(request, timeoutMilliseconds: timeout?.milliseconds ?? timeoutMilliseconds)
         } catch { throw ShardKVError(error) }

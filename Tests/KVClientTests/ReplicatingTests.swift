@@ -24,7 +24,7 @@ import Testing
         let cluster = try cluster()
         cluster.network.script("n3", .serveLate(5))
         let start = cluster.now
-        #expect(try cluster.set("v") == .written(.none))
+        #expect(try cluster.set("v") == MutationResponse())
         #expect(cluster.now == start + 5)
         #expect(cluster.network.offers.map(\.node) == ["n1", "n2", "n3"])
         #expect(cluster.network.offers.allSatisfy { $0.time == start })

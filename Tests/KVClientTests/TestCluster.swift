@@ -47,13 +47,13 @@ struct TestCluster {
     }
 
     /// Begins a write.
-    func start(_ request: some MutationRequest, timeout: UInt64 = 3000) -> Pending<WriteOutcome> {
-        let pending = Pending<WriteOutcome>()
+    func start(_ request: some MutationRequest, timeout: UInt64 = 3000) -> Pending<MutationResponse> {
+        let pending = Pending<MutationResponse>()
         pending.cancel = client.write(request, timeoutMilliseconds: timeout, pending.end)
         return pending
     }
 
-    func startSet(_ value: String, timeout: UInt64 = 3000) -> Pending<WriteOutcome> {
+    func startSet(_ value: String, timeout: UInt64 = 3000) -> Pending<MutationResponse> {
         start(SetRequest(key: Array("k".utf8), value: Array(value.utf8)), timeout: timeout)
     }
 
@@ -68,12 +68,12 @@ struct TestCluster {
     }
 
     @discardableResult
-    func write(_ request: some MutationRequest, timeout: UInt64 = 3000) throws -> WriteOutcome {
+    func write(_ request: some MutationRequest, timeout: UInt64 = 3000) throws -> MutationResponse {
         try end(of: start(request, timeout: timeout))
     }
 
     @discardableResult
-    func set(_ value: String, if condition: WriteCondition? = nil, timeout: UInt64 = 3000) throws -> WriteOutcome {
+    func set(_ value: String, if condition: WriteCondition? = nil, timeout: UInt64 = 3000) throws -> MutationResponse {
         try write(SetRequest(key: Array("k".utf8), value: Array(value.utf8), condition: condition), timeout: timeout)
     }
 

@@ -218,6 +218,8 @@ final class TestNetwork: ClusterSender {
             response = ReplicateSetResponse(isTaken: isTaken)
         case let request as GetViewRequest:
             response = state.withLock { $0.views[node] } ?? View(shard: request.shard, number: 0, members: [])
+        case is WatchRequest: response = WatchResponse(cursor: Array(node.utf8))
+        case is ScanRequest: response = ScanResponse(nextPageToken: Array(node.utf8))
         case is GetShardMapRequest:
             guard let map = state.withLock({ $0.map }) else { return .failure(refused) }
             response = map

@@ -74,9 +74,9 @@ import Testing
         let cluster = try cluster()
         cluster.network.script("n1", .serveAndCut, .serve)
         let request = SetRequest(key: [1], value: [], condition: .absent, withVersion: true)
-        #expect(try cluster.write(request) == .written(Version(rawValue: 2)))
+        #expect(try cluster.write(request) == MutationResponse(version: Version(rawValue: 2)))
         cluster.network.script("n1", .serveAndCut, .serve)
-        #expect(try cluster.write(request) == .conditionFailed(current: Version(rawValue: 2)))
+        #expect(try cluster.write(request) == MutationResponse(isConditionFailed: true, version: Version(rawValue: 2)))
     }
 
     // MARK: A call is too old
@@ -103,7 +103,7 @@ import Testing
     }
 
     /// The call is executed, its answer is lost, and the shard forgets it.
-    private func forgottenWrite(_ cluster: TestCluster) -> Result<WriteOutcome, any Error> {
+    private func forgottenWrite(_ cluster: TestCluster) -> Result<MutationResponse, any Error> {
         cluster.network.script("n1", .serveAndCut, .serve)
         let write = cluster.startSet("v")
         cluster.world.run { cluster.network.writeCount == 2 }
@@ -358,7 +358,7 @@ import Testing
         let request = SetRequest(key: Array("k".utf8), value: Array("v".utf8), withVersion: true)
         for number in 1...3 as ClosedRange<UInt64> {
             let outcome = try await cluster.client.write(request, timeoutMilliseconds: 1000)
-            #expect(outcome == .written(Version(rawValue: number)))
+            #expect(outcome == MutationResponse(version: Version(rawValue: number)))
         }
         #expect(cluster.network.sets.map(\.call.firstOpen) == [1, 2, 3, 4], "the first call was too old")
     }

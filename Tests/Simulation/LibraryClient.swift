@@ -54,10 +54,10 @@ package final class LibraryClient: StoreClient {
         _ done: @escaping (WriteEnd) -> Void
     ) {
         let done = Done(call: done)
-        @Sendable func ended(_ result: Result<WriteOutcome, CallFailure>) {
+        @Sendable func ended(_ result: Result<MutationResponse, CallFailure>) {
             switch result {
-            case .success(.written(let version)): done.call(.done(version))
-            case .success(.conditionFailed(let current)): done.call(.conditionFailed(current))
+            case .success(let response):
+                done.call(response.isConditionFailed ? .conditionFailed(response.version) : .done(response.version))
             case .failure(let failure): done.call(failure.isIndeterminate ? .unknown : .failed)
             }
         }

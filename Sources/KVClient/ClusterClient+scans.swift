@@ -1,0 +1,86 @@
+package import KVWire
+internal import Synchronization
+
+/// The calls that any node answers: a page of a scan, and the next changes of a watch.
+extension ClusterClient {
+    /// Reads one page of a scan.
+    /// - Parameters:
+    ///   - shard: `nextShard` of the page before. Its primary is asked first.
+    ///   - completion: is called once, on any thread, perhaps before this returns.
+    /// - Returns: what cancels the call.
+    @discardableResult
+    package func scan(
+        _ request: ScanRequest,
+        shard: Int = 1,
+        timeoutMilliseconds: UInt64,
+        _ completion: @escaping @Sendable (Result<ScanResponse, CallFailure>) -> Void
+    ) -> @Sendable () -> Void {
+        let call = call(request, shard: shard, timeoutMilliseconds)
+        call.start(completion)
+        return call.cancel
+    }
+
+    /// The same for a task.
+    package func scan(
+        _ request: ScanRequest,
+        shard: Int = 1,
+        timeoutMilliseconds: UInt64
+    ) async throws(CallFailure) -> ScanResponse {
+        try await end(of: call(request, shard: shard, timeoutMilliseconds))
+    }
+
+    /// Waits for the changes after a cursor, at a member of the key's shard if one answers.
+    /// - Parameters:
+    ///   - timeoutMilliseconds: counts from the end of the request's wait.
+    ///   - completion: is called once, on any thread, perhaps before this returns.
+    /// - Returns: what cancels the call.
+    @discardableResult
+    package func watch(
+        _ request: WatchRequest,
+        timeoutMilliseconds: UInt64,
+        _ completion: @escaping @Sendable (Result<WatchResponse, CallFailure>) -> Void
+    ) -> @Sendable () -> Void {
+        let call = call(request, timeoutMilliseconds)
+        call.start(completion)
+        return call.cancel
+    }
+
+    /// The same for a task.
+    package func watch(_ request: WatchRequest, timeoutMilliseconds: UInt64) async throws(CallFailure) -> WatchResponse
+    {
+        try await end(of: call(request, timeoutMilliseconds))
+    }
+
+    private func call(
+        _ request: ScanRequest,
+        shard: Int,
+        _ timeoutMilliseconds: UInt64
+    ) -> RunningCall<ReadPlan<ScanRequest>, Sender, Time> {
+        RunningCall(plan(request, timeoutMilliseconds), client: self) {
+            self.routing.withLock { $0.route(of: shard) ?? $0.route(of: 1) }
+        }
+    }
+
+    private func call(
+        _ request: WatchRequest,
+        _ timeoutMilliseconds: UInt64
+    ) -> RunningCall<ReadPlan<WatchRequest>, Sender, Time> {
+        RunningCall(plan(request, timeoutMilliseconds), client: self) {
+            self.routing.withLock { $0.route(ofKey: request.key) }
+        }
+    }
+
+    /// Asks the primary first, then the other members. Ejected nodes come last.
+    private func plan<Request: RequestMessage>(_ request: Request, _ timeoutMilliseconds: UInt64) -> ReadPlan<Request> {
+        retryBudget.count()
+        let now = time.monotonicMilliseconds
+        let hold = Hold(request, now: now)
+        return ReadPlan(
+            request,
+            deadline: saturatingSum(hold?.end ?? now, timeoutMilliseconds),
+            attemptMilliseconds: attemptMilliseconds,
+            hold: hold,
+            order: { route in (route.nodes.filter { !$0.isEjected } + route.nodes.filter(\.isEjected)).map(\.name) }
+        )
+    }
+}

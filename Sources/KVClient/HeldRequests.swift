@@ -1,0 +1,135 @@
+internal import KVWire
+internal import Synchronization
+
+/// A request that a server may hold, unanswered, until something happens.
+protocol HeldRequest: RequestMessage {
+    var waitMilliseconds: Int { get set }
+    /// The longest that a server holds it; 0 = it is answered at once.
+    var holdMilliseconds: UInt64 { get }
+}
+
+extension LockRequest: HeldRequest {
+    var holdMilliseconds: UInt64 { UInt64(clamping: min(waitMilliseconds, 10_000)) }
+}
+
+extension WatchRequest: HeldRequest {
+    var holdMilliseconds: UInt64 {
+        cursor.isEmpty ? 0 : UInt64(waitMilliseconds > 0 ? min(waitMilliseconds, 20_000) : 20_000)
+    }
+}
+
+/// The time for which servers may hold the requests of one call. All attempts share it.
+package struct Hold: Sendable {
+    /// In milliseconds.
+    let end: UInt64
+
+    /// Nil = the request is answered at once.
+    init?<Request: RequestMessage>(_ request: Request, now: UInt64) {
+        guard Request.method == .lock || Request.method == .watch,
+            let milliseconds = (request as? any HeldRequest)?.holdMilliseconds, milliseconds > 0
+        else { return nil }
+        end = now + milliseconds
+    }
+
+    /// The request, with a wait that ends when the hold does.
+    func shorten<Request: RequestMessage>(_ request: Request, now: UInt64) -> Request {
+        guard var held = request as? any HeldRequest else { return request }
+        held.waitMilliseconds = Int(max(1, end - min(end, now)))
+        return held as! Request
+    }
+}
+
+/// The requests that nodes hold, by node. Their silence says nothing about a node, so the client probes the node.
+final class HeldRequests: Sendable {
+    struct Request {
+        let shard: Int
+        /// Ends the request, because its node does not answer.
+        let abandon: @Sendable () -> Void
+    }
+
+    private struct State {
+        var lastPlace = 0
+        /// A node has an entry for as long as it is probed.
+        var requests: [String: [Int: Request]] = [:]
+    }
+
+    private let state = Mutex(State())
+
+    /// - Returns: the place to leave, and whether the caller is to begin the probes.
+    func join(_ node: String, _ request: Request) -> (place: Int, begins: Bool) {
+        state.withLock { state in
+            let begins = state.requests[node] == nil
+            state.lastPlace += 1
+            state.requests[node, default: [:]][state.lastPlace] = request
+            return (state.lastPlace, begins)
+        }
+    }
+
+    func leave(_ node: String, _ place: Int) { state.withLock { $0.requests[node]?[place] = nil } }
+
+    /// The node's requests, the oldest first.
+    func requests(at node: String) -> [Request] {
+        state.withLock { $0.requests[node] ?? [:] }.sorted { $0.key < $1.key }.map(\.value)
+    }
+
+    /// The shard of the node's oldest request. Nil = it has none, and the probes end.
+    func shardToProbe(at node: String) -> Int? {
+        state.withLock { state in
+            if let oldest = state.requests[node]?.min(by: { $0.key < $1.key }) { return oldest.value.shard }
+            state.requests[node] = nil
+            return nil
+        }
+    }
+}
+
+extension ClusterClient {
+    /// The time between two probes of a node, and the time that the node has for its answer.
+    private var probeMilliseconds: UInt64 { 3 * attemptMilliseconds }
+
+    /// Sends a request that the node may hold. It fails early if the node answers no probe.
+    /// - Returns: what cancels it.
+    func startHeld<Request: RequestMessage>(
+        _ request: Request,
+        to node: NodeState,
+        shard: Int,
+        timeoutMilliseconds: UInt32,
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
+    ) -> @Sendable () -> Void {
+        let state = Mutex<(isAbandoned: Bool, cancel: (@Sendable () -> Void)?)>((false, nil))
+        let held = HeldRequests.Request(shard: shard) {
+            state.withLock { state in
+                state.isAbandoned = state.cancel != nil
+                return state.cancel
+            }?()
+        }
+        let (place, begins) = heldRequests.join(node.name, held)
+        if begins { probeLater(node) }
+        let cancel = sender.start(request, to: node.name, timeoutMilliseconds: timeoutMilliseconds) { result in
+            self.heldRequests.leave(node.name, place)
+            guard case .failure(let error) = result, error.code == .cancelled, state.withLock({ $0.isAbandoned }) else {
+                return completion(result)
+            }
+            completion(.failure(RPCError(.unavailable, "the node does not answer", reason: .indeterminate)))
+        }
+        state.withLock { $0.cancel = cancel }
+        return cancel
+    }
+
+    private func probeLater(_ node: NodeState) {
+        let signCount = node.signCount
+        _ = time.after(milliseconds: probeMilliseconds) {
+            guard let shard = self.heldRequests.shardToProbe(at: node.name) else { return }
+            guard node.signCount == signCount else { return self.probeLater(node) }
+            let timeout = UInt32(clamping: self.probeMilliseconds)
+            _ = self.sender.start(GetViewRequest(shard: shard), to: node.name, timeoutMilliseconds: timeout) { result in
+                switch result {
+                case .success(let view): self.learn(view)
+                case .failure(let error):
+                    guard error.isSilence, node.signCount == signCount else { break }
+                    for request in self.heldRequests.requests(at: node.name) { request.abandon() }
+                }
+                self.probeLater(node)
+            }
+        }
+    }
+}
