@@ -1,8 +1,8 @@
 public import ArgumentParser
 
 /// Durations as users write them: decimal numbers, each with a unit, added up: `250ms`, `1.5s`, `1m30s`. Units: ns,
-/// us, ms, s, m, h. A bare number is refused, because half of its readers would take it for seconds; only `0` needs
-/// no unit.
+/// us, ms, s, m, h, d. A bare number is refused, because half of its readers would take it for seconds; only `0`
+/// needs no unit.
 extension Duration: @retroactive ExpressibleByArgument {
     /// As `init(parsing:)`.
     public init?(argument: String) {
@@ -69,6 +69,7 @@ extension Duration: @retroactive ExpressibleByArgument {
         case "s": 1_000_000_000
         case "m": 60_000_000_000
         case "h": 3_600_000_000_000
+        case "d": 86_400_000_000_000
         default: nil
         }
     }

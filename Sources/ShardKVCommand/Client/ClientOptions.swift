@@ -8,14 +8,22 @@ import ShardKV
 /// The options of every command that talks to a cluster.
 struct ClientOptions: ParsableArguments {
     @Option(
-        help: "The shard map's file; without it, the environment variable SHARDKV_SHARDMAP.",
+        help: """
+            Servers of the cluster: shardkv://a:9000,b:9000. (default: SHARDKV_URL, or the file in SHARDKV_SHARDMAP, \
+            or shardkv://127.0.0.1:9000)
+            """
+    )
+    var url: String?
+
+    @Option(
+        help: "Read the shard map from this file, instead of the servers.",
         completion: .file(extensions: ["json"])
     )
     var shardmap: String?
 
     @Option(
         help: ArgumentHelp(
-            "Fetch the shard map from one of these servers, instead of a file.",
+            "The same as --url, without shardkv://.",
             valueName: "host:port,…"
         )
     )
@@ -39,7 +47,9 @@ struct ClientOptions: ParsableArguments {
 
     func validate() throws {
         if let timeout, timeout <= .zero { throw ValidationError("--timeout must be above 0") }
-        if shardmap != nil, nodes != nil { throw ValidationError("Give either --shardmap or --nodes") }
+        if [url, shardmap, nodes].count(where: { $0 != nil }) > 1 {
+            throw ValidationError("Give only one of --url, --shardmap and --nodes")
+        }
     }
 
     /// How long a call may take that carries no value.
@@ -72,7 +82,9 @@ struct ClientOptions: ParsableArguments {
             }
             result = .success(try await body(client))
         } catch {
-            result = .failure(error)
+            let isLost = error.message.hasPrefix("UNAVAILABLE") && client.shardMap == nil && (try? namedSource) == nil
+            let advice = "; start a server, or name the cluster with --url, SHARDKV_URL or SHARDKV_SHARDMAP"
+            result = .failure(isLost ? CommandFailure(error.message + advice) : error)
         }
         following.cancel()
         await client.close()
@@ -119,17 +131,25 @@ struct ClientOptions: ParsableArguments {
         } catch { throw CommandFailure(error) }
     }
 
-    /// The shard map's file; empty = none is named.
-    var shardMapPath: String { shardmap ?? getenv("SHARDKV_SHARDMAP").map { String(cString: $0) } ?? "" }
+    /// The file that the client follows; empty = it asks the servers.
+    var shardMapPath: String { if case .file(let path) = try? source { path } else { "" } }
+
+    /// Where the cluster is; nil = neither an option nor the environment says it.
+    var namedSource: ShardMapSource? {
+        get throws(CommandFailure) {
+            if let shardmap { return .file(path: shardmap) }
+            do throws(ShardKVError) {
+                if let url { return try ShardMapSource(url: url) }
+                if let nodes, nodes.contains("/") { return try ShardMapSource(url: nodes) }
+                if let nodes { return .servers(nodes.split(separator: ",").map(String.init)) }
+                if let source = try ShardMapSource.fromEnvironment() { return source }
+            } catch { throw CommandFailure(error) }
+            let path = getenv("SHARDKV_SHARDMAP").map { String(cString: $0) } ?? ""
+            return path.isEmpty ? nil : .file(path: path)
+        }
+    }
 
     private var source: ShardMapSource {
-        get throws(CommandFailure) {
-            if let nodes { return .servers(nodes.split(separator: ",").map(String.init)) }
-            let path = shardMapPath
-            if path.isEmpty {
-                throw CommandFailure("no shard map: give --shardmap FILE or --nodes HOST:PORT, or set SHARDKV_SHARDMAP")
-            }
-            return .file(path: path)
-        }
+        get throws(CommandFailure) { try namedSource ?? .local }
     }
 }
