@@ -289,7 +289,7 @@ let package = Package(
         .executableTarget(
             name: "Chaos",
             dependencies: [
-                "ChildProcess", "KVHistory", "KVRegistry", "KVSharding", "KVWire", "ShardKV",
+                "ChildProcess", "KVHistory", "KVRegistry", "KVSharding", "KVWire", "ShardKV", "TestCertificates",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),

@@ -3,6 +3,7 @@
 #
 #   scripts/chaos.sh [--etcd] [--disks] [--seconds N] [--seed S] [--histories K] [--jobs J] [--result PAGE]
 #                    [--output DIRECTORY]
+#   scripts/chaos.sh --network [--runs N] [--fault KIND] [--seed S] [--jobs J] [--result PAGE] [--output DIRECTORY]
 #
 # Starts the servers of a small cluster, with a proxy before each, and 20 callers of the Swift client that get, set,
 # delete, compare and set, and increment. For N seconds it kills, ends, stops and restarts servers, cuts and slows the
@@ -14,6 +15,11 @@
 # --etcd   The registry is a real etcd, which is stopped, killed and compacted.
 # --disks  All writes are durable. Disks fill up, and power cuts drop what was not flushed: one of all nodes for every
 #          3 seconds, and at least two. With --not-durable or --no-flush the check has to find lost writes.
+#
+# --network  Needs root. Each node runs on a machine of its own, a network namespace; three of them also run etcd.
+#            Each of N runs has one fault: packets are dropped, or a node pauses, is throttled or dies. The healthy
+#            nodes must stay members, no call may fail, and `status` must name the cause. An operator follows its
+#            advice, and after four runs a machine is lost for good. 100 runs with --jobs 3 take about ten minutes.
 #
 # The last line has the counts of operations, faults and violations. Exits 1 if there are any violations; then schedule,
 # history and logs are in DIRECTORY (chaos-failures), and a line says how to run it again. --result adds a line to a
@@ -29,7 +35,14 @@ root=$(cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.." && pwd)
 source "$root/scripts/requirements.sh"
 help_if_asked "$@"
 install_missing cc:gcc
-case " $* " in *" --etcd "*) (cd "$root" && provide_etcd) ;; esac
+case " $* " in *" --etcd "* | *" --network "*) (cd "$root" && provide_etcd) ;; esac
+isolated=()
+case " $* " in *" --network "*)
+    install_missing ip:iproute2 nft:nftables openssl:openssl
+    isolated=(unshare --net)
+    [ "$(id -u)" -eq 0 ] || isolated=(sudo "${isolated[@]}")
+    ;;
+esac
 
 build=(swift build --package-path "$root" -c release)
 # Only a build of its own has the switches of the rules.
@@ -45,4 +58,4 @@ if [ -z "${SHARDKV_BINARY:-}" ]; then
     SHARDKV_BINARY=$directory/shardkv
 fi
 revision=$(git -C "$root" describe --always --dirty 2>/dev/null || echo unknown)
-exec "$directory/Chaos" --binary "$SHARDKV_BINARY" --revision "$revision" "$@"
+exec "${isolated[@]}" "$directory/Chaos" --binary "$SHARDKV_BINARY" --revision "$revision" "$@"

@@ -55,6 +55,15 @@ extension ProcessTests {
             #expect(schedules[0].contains(" ms: "), "\(schedules[0])")
         }
 
+        /// The runs themselves need root: scripts/chaos.sh --network.
+        @Test func aHundredRunsHaveEachFaultOfTheNetworkSeveralTimes() async throws {
+            let lines = try await chaos("--network", "--runs", "100", "--show-schedule").text.split(separator: "\n")
+            let faults = lines.filter { !$0.hasPrefix("seed") && !$0.hasSuffix("lost for good") }
+            let kinds = Dictionary(grouping: faults) { $0.prefix { $0 != " " } }
+            #expect(faults.count == 100 && kinds.count == 13 && kinds.values.allSatisfy { $0.count >= 7 }, "\(lines)")
+            #expect((12...13).contains(lines.count { $0.contains("TLS") }))
+        }
+
         private func chaos(_ arguments: String...) async throws -> Finished { try await chaos(arguments) }
 
         private func chaos(_ arguments: [String]) async throws -> Finished {

@@ -19,9 +19,11 @@ struct Caller {
 
     /// - Parameter pause: the longest between two calls, in milliseconds.
     mutating func call(pause: Int) async {
-        while store.recorder.load.end == Span.never {
-            // The history tells what failed.
-            do throws(ShardKVError) { try await call() } catch {}
+        while store.recorder.isLoaded {
+            do throws(ShardKVError) {
+                try await call()
+                store.recorder.add(call: nil)
+            } catch { store.recorder.add(call: error) }
             try? await Task.sleep(for: .milliseconds(random.number(0...pause)))
         }
     }

@@ -46,16 +46,25 @@ struct ChaosCommand: AsyncParsableCommand {
     @Flag(help: "With --disks: flushes of the log do nothing, so the check has to find losses.")
     var noFlush = false
 
+    @Flag(help: "Nodes and etcd run on machines of their own, between which packets are dropped. Needs root.")
+    var network = false
+
+    @Option(help: "With --network: how many runs, each with one fault.")
+    var runs = NetworkFault.Kind.allCases.count
+
+    @Option(help: "With --network: only this kind of fault; may be repeated.")
+    var fault: [NetworkFault.Kind] = []
+
     @Option(help: "The shardkv that is tested.")
     var binary: String
 
-    @Option(help: "The longest that each of 20 callers waits before its next call, in milliseconds.")
+    @Option(help: "The longest that a caller waits before its next call, in milliseconds.")
     var pause = 40
 
     @Option(help: "Where a failed history leaves what is known of it.")
     var output = "chaos-failures"
 
-    @Option(help: "Add a line with the totals to this page.")
+    @Option(help: "Add a line with the totals to this page; with --network, replace the page.")
     var result: String?
 
     @Option(help: "What the line calls the code that ran.")
@@ -72,11 +81,18 @@ struct ChaosCommand: AsyncParsableCommand {
         if histories < 1 { throw ValidationError("--histories must be above 0") }
         if jobs < 1 { throw ValidationError("--jobs must be above 0") }
         if notDurable || noFlush, !disks { throw ValidationError("--not-durable and --no-flush need --disks") }
+        if runs < 1 { throw ValidationError("--runs must be above 0") }
+        if !fault.isEmpty, !network { throw ValidationError("--fault needs --network") }
+        if network, etcd || disks || histories > 1 {
+            throw ValidationError("--network always has etcd, and its seeds decide on disks: use --runs and --seed")
+        }
         if pause < 0 { throw ValidationError("--pause must not be negative") }
     }
 
     func run() async throws {
-        if showSchedule { return tell(scenario(seed).lines.joined(separator: "\n")) }
+        if showSchedule {
+            return tell((network ? networkPlans.flatMap(\.lines) : scenario(seed).lines).joined(separator: "\n"))
+        }
         let interrupts = Interrupts.install()
         defer { withExtendedLifetime(interrupts) {} }
         // Each history has some hundred sockets.
@@ -88,7 +104,9 @@ struct ChaosCommand: AsyncParsableCommand {
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
         Interrupts.directory.withLock { $0 = directory }
         defer { try? FileManager.default.removeItem(at: directory) }
-        let totals = try await runAll(in: directory)
+        let setup = try await makeSetup(in: directory)
+        if network { return try await runNetwork(setup, in: directory) }
+        let totals = try await runAll(setup, in: directory)
         let seeds = "\(seed)…\(seed &+ UInt64(totals.histories - 1))"
         tell("seeds \(seeds): \(totals.line)")
         if let result {
@@ -119,9 +137,9 @@ struct ChaosCommand: AsyncParsableCommand {
         Scenario(seed: seed, milliseconds: Int(seconds * 1000), mode: mode)
     }
 
-    private func runAll(in directory: URL) async throws -> ChaosTotals {
+    private func makeSetup(in directory: URL) async throws -> Setup {
         let durability = disks && !notDurable ? ["--durability", "durable"] : []
-        let setup = Setup(
+        return Setup(
             binary: binary,
             etcdBinary: etcdBinary,
             library: try await Machine.buildLibrary(in: directory),
@@ -129,7 +147,10 @@ struct ChaosCommand: AsyncParsableCommand {
             skipsFlushes: noFlush,
             proxyLoops: MultiThreadedEventLoopGroup(numberOfThreads: 4 * min(jobs, histories))
         )
-        return try await withThrowingTaskGroup(of: ChaosReport.self) { group in
+    }
+
+    private func runAll(_ setup: Setup, in directory: URL) async throws -> ChaosTotals {
+        try await withThrowingTaskGroup(of: ChaosReport.self) { group in
             var totals = ChaosTotals()
             for index in 0..<histories {
                 if index >= jobs, let report = try await group.next() {
@@ -171,9 +192,22 @@ struct ChaosCommand: AsyncParsableCommand {
     }
 
     private func leave(_ report: ChaosReport, _ directory: URL) async throws {
-        for problem in report.problems.prefix(20) { tell("seed \(report.scenario.seed): \(problem)") }
-        let target = URL(fileURLWithPath: output).appendingPathComponent("seed-\(report.scenario.seed)")
         try report.write(to: directory)
+        let options = (etcd ? ["--etcd"] : []) + (disks ? ["--disks"] : []) + unsafeOptions
+        let again = ["scripts/chaos.sh --seconds \(seconds) --seed \(report.scenario.seed)"] + options
+        try await keep(
+            directory,
+            seed: report.scenario.seed,
+            problems: report.problems,
+            again: again.joined(separator: " ")
+        )
+    }
+
+    /// Prints the problems of a seed, and copies its files to the output folder.
+    /// - Parameter again: the command that repeats it.
+    func keep(_ directory: URL, seed: UInt64, problems: [String], again: String) async throws {
+        for problem in problems.prefix(20) { tell("seed \(seed): \(problem)") }
+        let target = URL(fileURLWithPath: output).appendingPathComponent("seed-\(seed)")
         try? FileManager.default.removeItem(at: target)
         try FileManager.default.createDirectory(
             at: target.deletingLastPathComponent(),
@@ -181,12 +215,10 @@ struct ChaosCommand: AsyncParsableCommand {
         )
         // Unlike Foundation, cp keeps the holes and the links of the disks' files.
         try await Child(["cp", "-a", directory.path, target.path], log: directory.appendingPathExtension("log")).wait()
-        let options = (etcd ? ["--etcd"] : []) + (disks ? ["--disks"] : []) + unsafeOptions
         tell("history, schedule, logs and map: \(target.path)")
-        let command = "scripts/chaos.sh --seconds \(seconds) --seed \(report.scenario.seed)"
-        tell("again: \(([command] + options).joined(separator: " "))")
+        tell("again: \(again)")
     }
 
     /// Prints without buffering, because a run takes a long time.
-    private func tell(_ text: String) { FileHandle.standardOutput.write(Data("\(text)\n".utf8)) }
+    func tell(_ text: String) { FileHandle.standardOutput.write(Data("\(text)\n".utf8)) }
 }

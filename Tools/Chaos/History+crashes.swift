@@ -18,6 +18,12 @@ extension History {
         return count - operations.count
     }
 
+    /// The duration of the slowest call that began after a moment and has returned, in milliseconds.
+    func longestCall(since begin: UInt64) -> Int {
+        let spans = operations.map(\.span).filter { $0.begin >= begin && $0.end != Span.never }
+        return Int(spans.map { $0.end - $0.begin }.max() ?? 0) / 1000
+    }
+
     /// The longest part of a span in which no write succeeded, or no read; in milliseconds.
     func longestGap(ofWrites: Bool, in span: Span) -> Int {
         let ends = operations.filter { $0.outcome == .done && $0.isWrite == ofWrites }.map(\.span.end)

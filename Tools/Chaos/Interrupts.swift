@@ -22,6 +22,7 @@ enum Interrupts {
     static func end(code: Int32) {
         Child.killAll {
             if let directory = directory.withLock({ $0 }) { try? FileManager.default.removeItem(at: directory) }
+            ControlGroup.removeAll()
             exit(code)
         }
     }

@@ -2,7 +2,7 @@ internal import NIOCore
 internal import NIOPosix
 internal import Synchronization
 
-/// Ports and HTTP on 127.0.0.1.
+/// Finds free ports of 127.0.0.1, and makes HTTP requests.
 enum Loopback {
     /// Below those that the system gives to connections: such a port stays free while its listener is away.
     private static let ports = 12_000..<32_000
@@ -22,15 +22,15 @@ enum Loopback {
 
     /// - Parameter request: method and path.
     /// - Returns: the answer with its head; nil = there was none, or an error.
-    static func ask(_ request: String, body: String = "", port: Int) async -> String? {
+    static func ask(_ request: String, body: String = "", host: String = "127.0.0.1", port: Int) async -> String? {
         let connection = try? await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-            .connect(host: "127.0.0.1", port: port) { channel in
+            .connect(host: host, port: port) { channel in
                 channel.eventLoop.makeCompletedFuture {
                     channel.eventLoop.scheduleTask(in: .seconds(5)) { channel.close(promise: nil) }
                     return try NIOAsyncChannel<ByteBuffer, ByteBuffer>(wrappingChannelSynchronously: channel)
                 }
             }
-        let text = "\(request) HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)"
+        let text = "\(request) HTTP/1.0\r\nHost: \(host)\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)"
         let answer = try? await connection?.executeThenClose { inbound, outbound in
             try await outbound.write(ByteBuffer(string: text))
             var answer = ""

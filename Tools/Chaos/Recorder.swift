@@ -13,6 +13,7 @@ final class Recorder: Sendable {
         var notes: [String] = []
         var load = Span(0, 0)
         var doneWrites = 0
+        var calls: (count: Int, errors: [String]) = (0, [])
         /// For each key, whose value a version is.
         var values: [[UInt8]: [Entry.Version: [UInt8]]] = [:]
     }
@@ -58,6 +59,8 @@ final class Recorder: Sendable {
     var crashes: [Span] { state.withLock { $0.crashes } }
     /// When callers made calls; it has no end while they are to go on.
     var load: Span { state.withLock { $0.load } }
+    /// Whether the callers are to go on.
+    var isLoaded: Bool { load.end == Span.never }
     /// When each fault really began, by the clock of the history.
     var notes: [String] { state.withLock { $0.notes } }
     private var doneWrites: Int { state.withLock { $0.doneWrites } }
@@ -68,6 +71,19 @@ final class Recorder: Sendable {
             if operation.isWrite, operation.outcome == .done { state.doneWrites += 1 }
         }
     }
+
+    /// Counts a call that has ended.
+    /// - Parameter error: nil = it succeeded.
+    func add(call error: ShardKVError?) {
+        if let error { note("a call failed: \(error)") }
+        state.withLock { state in
+            state.calls.count += 1
+            if let error { state.calls.errors.append("\(error)") }
+        }
+    }
+
+    /// Returns how many calls have ended since the last time, and the errors of those that failed.
+    func takeCalls() -> (count: Int, errors: [String]) { state.withLock { exchange(&$0.calls, with: (0, [])) } }
 
     /// Waits until some more writes have succeeded, or for 20 seconds.
     func waitForWrites() async throws {
