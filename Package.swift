@@ -40,6 +40,7 @@ let package = Package(
         .target(name: "CGRPCProto", dependencies: ["CProtobufC"]),
         .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CNghttp2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
+        .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         .target(name: "CLinux"),
         .systemLibrary(name: "CEdit", pkgConfig: "libedit", providers: [.apt(["libedit-dev"])]),
         .target(name: "KVCore", swiftSettings: settings),
@@ -107,7 +108,7 @@ let package = Package(
         .target(
             name: "KVGRPC",
             dependencies: [
-                "CGRPCProto", "CNghttp2", "CProtobufC", "KVCore", "KVWire", "KVEventLoop",
+                "CGRPCProto", "CNghttp2", "CProtobufC", "CZlib", "KVCore", "KVWire", "KVEventLoop",
             ],
             resources: [.embedInCode("Resources/services.protoset")],
             swiftSettings: settings

@@ -40,6 +40,7 @@ install_missing() {
     pkg-config --exists libedit 2>/dev/null || missing+=(libedit-dev)
     pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
     pkg-config --exists libnghttp2 2>/dev/null || missing+=(libnghttp2-dev)
+    pkg-config --exists zlib 2>/dev/null || missing+=(zlib1g-dev)
     [ ${#missing[@]} -gt 0 ] || return 0
 
     command -v apt-get >/dev/null || fail "missing: ${missing[*]}; install what your system calls them"
@@ -100,4 +101,10 @@ help_if_asked() {
             ;;
         esac
     done
+}
+
+# with_own_network COMMAND… runs a command as root, with a network and mounts that end with it: see Tests/Hosts.
+with_own_network() {
+    as_root env PATH="$PATH:/usr/sbin" SHARDKV_BINARY="${SHARDKV_BINARY:-}" SHARDKV_OWN_NETWORK=1 \
+        PYTHONDONTWRITEBYTECODE=1 unshare --net --mount "$@"
 }

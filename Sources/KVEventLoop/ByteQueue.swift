@@ -23,11 +23,11 @@ package struct ByteQueue: ~Copyable {
     }
 
     /// The memory behind the last byte; `commit` what was written there.
-    var room: UnsafeMutableRawBufferPointer {
+    package var room: UnsafeMutableRawBufferPointer {
         UnsafeMutableRawBufferPointer(start: base.map { $0 + start + count }, count: capacity - start - count)
     }
 
-    mutating func commit(_ byteCount: Int) {
+    package mutating func commit(_ byteCount: Int) {
         count += byteCount
         assert(start + count <= capacity, "more was committed than there is room")
     }

@@ -21,6 +21,8 @@ final class Call {
     @exclusivity(unchecked) var headerBytes = 0
     @exclusivity(unchecked) var isPost = false
     @exclusivity(unchecked) var isGRPC = false
+    /// The headers name gzip as the compression of its messages.
+    @exclusivity(unchecked) var isGzip = false
     /// Its caller waits until then, in milliseconds of the steady clock.
     @exclusivity(unchecked) var deadline: MonotonicTime
     /// Messages that arrived, with their prefixes.

@@ -14,6 +14,11 @@ extension HTTP2Connection {
                 count += 1
             } else if count > 0 {
                 break
+            } else if call.ending == nil, call.isNextMessageCompressed, call.nextMessage != nil {
+                // Only the first call is inflated, so a connection holds one such message at a time. A failure ends the
+                // connection's turn, because it may have taken as long as a large request.
+                inflateNextMessage(of: call)
+                if call.ending != nil { break }
             } else {
                 ready.removeFirst().isReady = false
                 answer(call)
@@ -68,9 +73,6 @@ extension HTTP2Connection {
     private func answer(_ call: Call) {
         guard call.ending == nil, let endpoint = call.endpoint else { return }
         if endpoint == .reflection { return reflect(call) }
-        if call.isNextMessageCompressed {
-            return fail(call, RPCError(.unimplemented, "compressed messages are not supported: turn compression off"))
-        }
         guard let message = call.onlyMessage else {
             return fail(call, RPCError(.invalidArgument, "the request is not one whole message"))
         }
@@ -84,7 +86,7 @@ extension HTTP2Connection {
     /// Answers the questions that have arrived whole.
     private func reflect(_ call: Call) {
         while let message = call.nextMessage {
-            guard outputBytes < limits.outputBytes else { return makeReady(call) }
+            guard outputBytes < limits.outputBytes, !call.isNextMessageCompressed else { return makeReady(call) }
             let answer = Reflection.answer(message)
             consume(call, Call.prefixBytes + message.count)
             answer.withUnsafeBytes { respond(call, $0, isLast: false) }

@@ -58,6 +58,7 @@ extension HTTP2Connection {
         case 12 where Self.equal(name, "grpc-timeout"):
             if let milliseconds = GRPCTimeout.milliseconds(value) { call.deadline = now + milliseconds }
         case 13 where callGuard != nil && Self.equal(name, "authorization"): token = Self.token(value)
+        case 13 where Self.equal(name, "grpc-encoding"): call.isGzip = Self.equal(value, "gzip")
         default: break
         }
         return true

@@ -33,7 +33,8 @@ extension HTTP2Connection {
         guard !call.hasHeaders else { return send(call) }
         // No message comes: the trailers are all.
         call.hasHeaders = true
-        _ = withFields([(":status", "200"), ("content-type", "application/grpc")] + error.trailers) { fields in
+        let headers = [(":status", "200"), ("content-type", "application/grpc"), ("grpc-accept-encoding", "gzip")]
+        _ = withFields(headers + error.trailers) { fields in
             nghttp2_submit_response(session, call.stream, fields.baseAddress, fields.count, nil)
         }
     }
