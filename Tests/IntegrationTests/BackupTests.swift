@@ -1,4 +1,5 @@
 import Foundation
+import Synchronization
 import Testing
 
 extension ProcessTests {
@@ -69,6 +70,65 @@ extension ProcessTests {
             let refused = try await shardkv("restore", backup, "--shardmap", cluster.mapPath)
             #expect(refused.exitCode == 2 && refused.errors.contains("--allow-damage"), "\(refused)")
             #expect(try await shardkv("restore", backup, "--allow-damage", "--shardmap", cluster.mapPath).exitCode == 0)
+
+            // A second run replaces it, but no file of others.
+            try Data().write(to: URL(filePath: backup + "/notes"))
+            #expect(try await shardkv("backup", backup, "--shardmap", cluster.mapPath).errors.contains("not empty"))
+            #expect(unlink(backup + "/notes") == 0)
+            #expect(try await shardkv("backup", backup, "--shardmap", cluster.mapPath).exitCode == 0)
+            #expect(try await shardkv("log", "check", backup).exitCode == 0)
+        }
+
+        @Test func bothWaitThroughAPauseAndAFailover() async throws {
+            let source = try await makeSource()
+            let backup = source.directory.appendingPathComponent("volume").path
+            try FileManager.default.createDirectory(atPath: backup + "/lost+found", withIntermediateDirectories: true)
+            let target = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]], starts: false)
+            let tagged = target.mapText([[1, 2], [2, 1]]).replacing(
+                #""numShards""#,
+                with: #""hashTags": true, "numShards""#
+            )
+            try Data(tagged.utf8).write(to: URL(filePath: target.mapPath))
+            for node in target.nodes { try target.start(node) }
+            #expect(try await source.shell((0..<8).map { "set {user}\($0) v" }).allSatisfy { $0 == "OK" })
+            try await target.waitReady()
+
+            for server in source.servers.values { server.signal(SIGSTOP) }
+            target.server("n1").signal(SIGKILL)
+            let backingUp = try RunningProcess(["backup", backup, "--shardmap", source.mapPath, "--timeout", "500ms"])
+            try await eventually("backup tells why it waits") { backingUp.errors.contains("0 records, 0 B, waiting: ") }
+            for server in source.servers.values { server.signal(SIGCONT) }
+            #expect(try await backingUp.finish().text == "209 records in \(backup)\n")
+
+            target.server("n2").signal(SIGSTOP)
+            let restore = ["restore", backup, "--shardmap", target.mapPath, "--timeout", "300ms"]
+            let impatient = try await RunningProcess(restore + ["--give-up-after", "1s"]).finish()
+            #expect(impatient.exitCode == 2 && impatient.errors.contains("no progress for 1 s"), "\(impatient)")
+            let restoring = try RunningProcess(restore)
+            try await Task.sleep(for: .seconds(1))
+            target.server("n2").signal(SIGCONT)
+            let restored = try await restoring.finish()
+            #expect(restored.text == "209 records restored\n", "\(restored)")
+            try await expectAll(target)
+            #expect(try await target.shell((0..<8).map { "get {user}\($0)" }).allSatisfy { $0 == "v" })
+        }
+
+        /// All values at once would take four times their timeout, and so would each repetition.
+        @Test func aRestoreFitsASlowLink() async throws {
+            let cluster = try Cluster(nodes: 1, shards: [[1]], hasLinks: true)
+            try await cluster.waitReady()
+            let value = String(repeating: "v", count: 50_000)
+            _ = try await cluster.shell((0..<40).map { "set key\($0) \(value)" })
+            let backup = cluster.directory.appendingPathComponent("backup").path
+            try #require(try await shardkv("backup", backup, "--shardmap", cluster.mapPath).exitCode == 0)
+            try #require(cluster.links["n1"]).state.withLock { state in
+                state.alter = { bytes in
+                    usleep(UInt32(2 * bytes.count))
+                    return bytes
+                }
+            }
+            let restored = try await shardkv("restore", backup, "--shardmap", cluster.mapPath, "--timeout", "1s")
+            #expect(restored.text == "40 records restored\n", "\(restored)")
         }
     }
 }

@@ -15,6 +15,9 @@ struct BackupCommand: AsyncParsableCommand {
             before it began, and may miss later ones. The directory must be new or empty. shardkv log check verifies a \
             backup.
 
+            It adapts to the link, and waits through pauses and failovers. After an interruption, run it again: it \
+            replaces an unfinished backup of the same cluster.
+
             EXAMPLES
               shardkv backup /backups/monday
               shardkv log check /backups/monday
@@ -27,35 +30,61 @@ struct BackupCommand: AsyncParsableCommand {
 
     @OptionGroup var options: ClientOptions
 
-    /// Shards move, and nodes end: then another node is asked from the start.
-    private static let attempts = 3
+    @OptionGroup var transferOptions: TransferOptions
 
     func run() async throws {
         let count = try await options.withClient { client throws(CommandFailure) in
-            let reader = try await ShardReader(client, options)
-            let backup = try BackupWriter(directory, cluster: try await clusterName(reader))
-            for shard in reader.map.shards where !reader.map.members(of: shard).isEmpty {
-                try await copy(shard, reader, backup)
+            try await Transfer.run(transferOptions) { transfer throws(CommandFailure) in
+                let (map, cluster) = try await transfer.persist { _ throws(CommandFailure) in
+                    let reader = try await ShardReader(client, options)
+                    return (reader.map, try await clusterName(reader))
+                }
+                let backup = try BackupWriter(directory, cluster: cluster)
+                var count = 0
+                for shard in map.shards where !map.members(of: shard).isEmpty {
+                    do throws(CommandFailure) { count += try await copy(shard, client, backup, transfer) } catch {
+                        throw CommandFailure("\(error.message); the backup is unfinished: run it again")
+                    }
+                    transfer.reach(Double(shard) / Double(map.numShards))
+                }
+                try backup.finish()
+                return count
             }
-            try backup.finish()
-            return backup.count
         }
         print("\(count) records in \(directory)")
     }
 
-    private func copy(_ shard: Int, _ reader: ShardReader, _ backup: BackupWriter) async throws(CommandFailure) {
-        for attempt in 1... {
+    /// Shards move, and nodes end. Then the shard is read again from its start.
+    /// - Returns: the number of its records.
+    private func copy(
+        _ shard: Int,
+        _ client: ShardKVClient,
+        _ backup: BackupWriter,
+        _ transfer: Transfer
+    ) async throws(CommandFailure) -> Int {
+        var mostRead = 0
+        return try await transfer.persist { factor throws(CommandFailure) in
+            var options = options
+            options.timeout = options.readTimeout * factor
+            var count = 0
             do throws(CommandFailure) {
-                return try await reader.read(shard) { records throws(CommandFailure) in try backup.append(records) }
-            } catch {
-                if backup.hasFailed { throw error }
-                if attempt == Self.attempts {
-                    throw CommandFailure(
-                        "\(error.message); the backup is unfinished: see shardkv status, delete \(directory), and try again"
-                    )
+                try await ShardReader(client, options).read(shard) { records throws(CommandFailure) in
+                    try backup.append(records)
+                    count += records.count
+                    // To read the same records again is no progress.
+                    guard count > mostRead || mostRead == 0 else { return }
+                    let bytes = records.reduce(0) { $0 + $1.key.count + $1.value.count }
+                    transfer.advance(records: count - exchange(&mostRead, with: count), bytes: bytes)
                 }
+                return count
+            } catch {
+                guard count > 0, !backup.hasFailed else { throw error }
+                // The node has begun to answer, so it has lost the shard or its place in it.
+                backup.hasDistinctKeys = false
+                var failure = error
+                failure.isTransient = true
+                throw failure
             }
-            try? await Task.sleep(for: .milliseconds(200 << attempt))
         }
     }
 
@@ -77,21 +106,35 @@ private final class BackupWriter {
     private let disk: FileDisk
     private let log: RecordLog
     private let appender: LogAppender
-    private(set) var count = 0
+    var hasDistinctKeys = true
     private(set) var hasFailed = false
 
     init(_ directory: String, cluster: String) throws(CommandFailure) {
         do {
             disk = try FileDisk(path: directory, creates: true)
-            guard try disk.names().isEmpty else { throw CommandFailure("it is not empty") }
             var configuration = RecordLog.Configuration()
             configuration.reservedSegments = 0
             let identity = LogIdentity(cluster: cluster, node: LogIdentity.backupNode)
+            try Self.clear(disk, for: identity)
             let recovery = try Recovery(disk: disk, identity: identity, configuration: configuration)
             while recovery.loadNext({ _ in }) {}
             log = try recovery.start(now: 0)
             appender = log.makeAppender()
         } catch { throw CommandFailure("can't write a backup to \(directory): \(error)") }
+    }
+
+    /// Removes an unfinished backup of the same cluster. Throws if the directory has anything else.
+    private static func clear(_ disk: FileDisk, for identity: LogIdentity) throws {
+        // A fresh volume has this folder.
+        let names = try disk.names().filter { $0 != "lost+found" }
+        if names.isEmpty { return }
+        let report = try? Recovery(disk: disk, identity: nil).report
+        let manifests = names.filter { $0.hasPrefix("manifest") }
+        let segments = names.filter { $0.hasPrefix("log-") && Int($0.dropFirst(4)) != nil }
+        guard report?.identity == identity, report?.wasClosed == false, manifests.count + segments.count == names.count
+        else { throw CommandFailure("it is not empty") }
+        // The manifests go last, so that what another interruption leaves is still an unfinished backup.
+        for name in segments + manifests { try disk.remove(name) }
     }
 
     func append(_ records: [ShardValue]) throws(CommandFailure) {
@@ -107,7 +150,6 @@ private final class BackupWriter {
                 }
             }
         }
-        count += records.count
         if log.backlog(now: 0).bytes >= Self.flushBytes { try flush() }
     }
 
@@ -119,6 +161,7 @@ private final class BackupWriter {
     }
 
     func finish() throws(CommandFailure) {
+        if hasDistinctKeys { log.setNote(RecordArchive.distinctKeysNote, to: [1]) }
         try flush()
         do { try log.close() } catch { throw CommandFailure("the backup is not complete: \(error)") }
         log.giveBackRoom()

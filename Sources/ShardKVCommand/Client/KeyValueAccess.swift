@@ -70,5 +70,6 @@ extension CommandFailure {
         } else {
             self.init("\(error.code): \(error.message)")
         }
+        isTransient = error.mayPass
     }
 }

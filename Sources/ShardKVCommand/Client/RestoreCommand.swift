@@ -15,6 +15,8 @@ struct RestoreCommand: AsyncParsableCommand {
             their deadlines. They get new versions, above all versions in the directories, so fencing tokens keep \
             growing. Existing keys are overwritten, unless you add --if-absent.
 
+            It adapts to the link, and waits through pauses and failovers. After an interruption, run it again.
+
             EXAMPLES
               shardkv restore /backups/monday
               shardkv restore /var/lib/shardkv/n1 /var/lib/shardkv/n2 --shardmap other-cluster.json
@@ -34,61 +36,104 @@ struct RestoreCommand: AsyncParsableCommand {
 
     @OptionGroup var options: ClientOptions
 
-    /// What is kept in memory at a time, by the size of the files.
-    private static let partBytes = 512 << 20
-    private static let window = 512
+    @OptionGroup var transferOptions: TransferOptions
+
+    private static let maxCallsUnderWay = 512
+    private static let maxBytesUnderWay = 16 << 20
+
+    private struct Outcome: Sendable {
+        var isSet: Bool
+        var bytes: Int
+        var time: Duration
+    }
 
     func run() async throws {
         let archive = try RecordArchive(directories)
+        let survey = try archive.read()
+        if let fault = survey.faults.first, !allowDamage {
+            throw CommandFailure("\(fault); add --allow-damage to restore what is left")
+        }
+        for fault in survey.faults { StandardStream.note("warning: \(fault)") }
         let count = try await options.withClient(durability.apply) { client throws(CommandFailure) in
-            var count = (set: 0, left: 0)
-            let partCount = archive.bytes / Self.partBytes + 1
-            for part in 0..<partCount {
-                let (records, greatest) = try archive.read(part: part, of: partCount, allowsDamage: allowDamage)
-                if part == 0 { try await raiseVersions(above: greatest, client) }
-                let setCount = try await set(records, client)
-                count = (count.set + setCount, count.left + records.count - setCount)
+            try await Transfer.run(transferOptions) { transfer throws(CommandFailure) in
+                try await raiseVersions(above: survey.greatestVersion, client, transfer)
+                do throws(CommandFailure) { return try await set(archive.batches(survey), client, transfer) } catch {
+                    throw CommandFailure(
+                        "\(error.message); the restore is unfinished: see shardkv status, and run it again"
+                    )
+                }
             }
-            return count
         }
         let reason = ifAbsent ? "they have expired, or have a value" : "they have expired"
         let left = count.left > 0 ? ", \(count.left) left out: \(reason)" : ""
         print("\(count.set) records restored\(left)")
     }
 
-    private func raiseVersions(above version: Version, _ client: ShardKVClient) async throws(CommandFailure) {
-        let map = try await options.shardMap(of: client)
+    private func raiseVersions(
+        above version: Version,
+        _ client: ShardKVClient,
+        _ transfer: Transfer
+    ) async throws(CommandFailure) {
+        let map = try await transfer.persist { _ throws(CommandFailure) in try await options.shardMap(of: client) }
         for shard in map.shards where !map.members(of: shard).isEmpty {
-            do throws(ShardKVError) {
-                try await client.raiseVersions(of: shard, above: version, timeout: options.readTimeout)
-            } catch { throw CommandFailure(error) }
+            try await transfer.persist { _ throws(CommandFailure) in
+                do throws(ShardKVError) {
+                    try await client.raiseVersions(of: shard, above: version, timeout: options.readTimeout)
+                } catch { throw CommandFailure(error) }
+            }
+            transfer.advance()
         }
     }
 
-    /// - Returns: how many were set.
-    private func set(_ records: [RecordArchive.Record], _ client: ShardKVClient) async throws(CommandFailure) -> Int {
-        let access = KeyValueAccess(client, options)
-        let condition = ifAbsent ? WriteOptions.Condition.absent : .none
-        let result = await withTaskGroup(of: Result<Bool, ShardKVError>.self) { group in
-            var count = 0
-            for (index, record) in records.enumerated() {
-                if index >= Self.window, let result = await group.next() {
-                    guard case .success(let isSet) = result else { return result.map { _ in 0 } }
-                    count += isSet ? 1 : 0
+    private func set(
+        _ batches: RecordArchive.Batches,
+        _ client: ShardKVClient,
+        _ transfer: Transfer
+    ) async throws(CommandFailure) -> (set: Int, left: Int) {
+        do {
+            return try await withThrowingTaskGroup(of: Outcome.self) { group in
+                var batches = batches
+                var window = TransferWindow(mostBytes: Self.maxBytesUnderWay)
+                var underWay = (calls: 0, bytes: 0)
+                var count = (set: 0, left: 0)
+                func note(_ outcome: Outcome) {
+                    underWay = (underWay.calls - 1, underWay.bytes - outcome.bytes)
+                    window.note(outcome.bytes, took: outcome.time)
+                    if outcome.isSet { count.set += 1 } else { count.left += 1 }
                 }
-                group.addTask {
-                    do throws(ShardKVError) {
-                        return .success(try await Self.set(record, access, if: condition))
-                    } catch { return .failure(error) }
+                while let batch = try await batches.next() {
+                    for record in batch.records {
+                        while underWay.calls >= Self.maxCallsUnderWay || underWay.bytes + record.bytes > window.bytes,
+                            let outcome = try await group.next()
+                        {
+                            note(outcome)
+                        }
+                        underWay = (underWay.calls + 1, underWay.bytes + record.bytes)
+                        group.addTask { try await set(record, client, transfer) }
+                    }
+                    transfer.reach(batch.fraction)
                 }
+                while let outcome = try await group.next() { note(outcome) }
+                return count
             }
-            for await result in group {
-                guard case .success(let isSet) = result else { return result.map { _ in 0 } }
-                count += isSet ? 1 : 0
-            }
-            return .success(count)
+        } catch { throw error as? CommandFailure ?? CommandFailure("\(error)") }
+    }
+
+    private func set(
+        _ record: RecordArchive.Record,
+        _ client: ShardKVClient,
+        _ transfer: Transfer
+    ) async throws(CommandFailure) -> Outcome {
+        let began = ContinuousClock.now
+        let isSet = try await transfer.persist { factor throws(CommandFailure) in
+            var options = options
+            options.timeout = options.writeTimeout(valueBytes: record.value.count) * factor
+            do throws(ShardKVError) {
+                return try await Self.set(record, KeyValueAccess(client, options), if: ifAbsent ? .absent : .none)
+            } catch { throw CommandFailure(error) }
         }
-        do throws(ShardKVError) { return try result.get() } catch { throw CommandFailure(error) }
+        transfer.advance(records: 1, bytes: record.key.count + record.value.count)
+        return Outcome(isSet: isSet, bytes: record.bytes, time: began.duration(to: .now))
     }
 
     /// - Returns: false = it has expired, or the condition did not hold.

@@ -10,7 +10,7 @@ struct ShardReader {
     let map: ShardMap
     let options: ClientOptions
 
-    private static let pageBytes = 4 << 20
+    private static let maxPageBytes = 4 << 20
 
     init(_ client: ShardKVClient, _ options: ClientOptions) async throws(CommandFailure) {
         self.client = client
@@ -23,16 +23,19 @@ struct ShardReader {
         guard map.shards.contains(shard) else {
             throw CommandFailure("INVALID_ARGUMENT: there is no shard \(shard); the map has 1…\(map.numShards)")
         }
-        var request = GetShardContentsRequest(shard: shard, maxPageBytes: Self.pageBytes)
-        var page = try await page(request) { options.node.map { [$0] } ?? nodes(of: shard) }
-        while true {
+        var window = TransferWindow(mostBytes: Self.maxPageBytes)
+        var request = GetShardContentsRequest(shard: shard, maxPageBytes: window.bytes)
+        var source = options.node
+        repeat {
+            let began = ContinuousClock.now
+            let page = try await page(request) { source.map { [$0] } ?? nodes(of: shard) }
+            window.note(window.bytes, took: began.duration(to: .now))
             try take(page.response.values)
-            guard !page.response.nextPageToken.isEmpty else { return }
+            request = GetShardContentsRequest(shard: shard, maxPageBytes: window.bytes)
             request.pageToken = page.response.nextPageToken
             // A token is good only at the node that gave it.
-            let node = page.node
-            page = try await self.page(request) { [node] }
-        }
+            source = page.node
+        } while !request.pageToken.isEmpty
     }
 
     /// The members of the newest known view come first. While a shard moves, the map's nodes may not have it. Nodes

@@ -6,6 +6,8 @@ struct CommandFailure: Error, CustomStringConvertible {
     let exitCode: Int32
     /// Without the leading `error:`; empty = say nothing.
     let message: String
+    /// The same call may succeed later.
+    var isTransient = false
 
     init(_ message: String, exitCode: Int32 = 2) {
         self.message = message
