@@ -53,6 +53,8 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
     case noData
     /// The records do not fit into what the system gives the process.
     case noMemory
+    /// The values do not fit into the node's memory for records.
+    case overLimit(bytes: Int)
     /// Both copies of the manifest are damaged or missing, but there are records.
     case noManifest
     case otherFormat(Int)
@@ -63,6 +65,8 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
         case .disk(let error): "\(error)"
         case .noData: "the directory holds no data of a node"
         case .noMemory: "the system has no memory for its records: raise the limits of the process (ulimit -v)"
+        case .overLimit(let bytes):
+            "its records need more memory than the server may take for them (limit \(bytes) bytes): raise --max-memory"
         case .noManifest:
             """
             the files \(Manifest.names.joined(separator: " and ")) are damaged or missing, and without them no record can be \

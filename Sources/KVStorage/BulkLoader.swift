@@ -2,7 +2,10 @@ import CLinux
 import Glibc
 package import KVCore
 
-/// Merges many records, in any order, into stores that no other thread knows yet. The pool's limit does not hold.
+/// Merges many records, in any order, into stores that no other thread knows yet.
+///
+/// A disk also has records that the node had dropped long before it stopped, and a full node must be able to start. So
+/// the pool's limit bounds only the values, with an eighth to spare.
 ///
 /// A record first waits in the bin of its stripe. A full bin is merged at once, so its records meet one table while
 /// that is in the cache. They also lie side by side in memory afterwards, which makes the table cheaper to grow.
@@ -19,17 +22,24 @@ package struct BulkLoader: ~Copyable {
     }
 
     private let stores: [ShardStore]
+    private let pool: MemoryPool
     private let keyHash: KeyHash
     private let now: UInt64
-    /// Only the used part costs memory. Nil = the allocation failed, and records are merged at once.
-    private let bins = Pages.map(bytes: Pages.roundedUp(binCount * binBytes))
+    /// Only the used part costs memory. Nil = there is no room for them, and records are merged at once.
+    private var bins = Pages.map(bytes: allBinsBytes)
+    /// What was added since the last look at the limit.
+    private var uncheckedBytes = 0
     private var usedBytes = [Int](repeating: 0, count: binCount)
     /// False = the system had no memory for a record.
     package private(set) var isComplete = true
+    /// The values have passed the pool's limit. Later records are ignored.
+    package private(set) var isOverLimit = false
 
     private static let binCount = 256
     /// Bins fill evenly. A multiple of the page size would put their ends into the same sets of the cache.
     private static let binBytes = 192 << 10 + 320
+    private static let allBinsBytes = Pages.roundedUp(binCount * binBytes)
+    private static let checkIntervalBytes = 1 << 20
     /// Copying a larger record costs more than its cache misses.
     private static let maxRecordBytes = 512
     /// The number of records whose cache misses overlap.
@@ -42,11 +52,12 @@ package struct BulkLoader: ~Copyable {
     ///   - now: milliseconds since 1970.
     package init(stores: [ShardStore], pool: MemoryPool, now: UInt64) {
         self.stores = stores
+        self.pool = pool
         keyHash = pool.keyHash
         self.now = now
     }
 
-    deinit { if let bins { Pages.unmap(bins, bytes: Pages.roundedUp(Self.binCount * Self.binBytes)) } }
+    deinit { if let bins { Pages.unmap(bins, bytes: Self.allBinsBytes) } }
 
     /// As `Stripe.merge`. The record is in its store after `finish`.
     package mutating func add(
@@ -56,6 +67,9 @@ package struct BulkLoader: ~Copyable {
         expiresAt: UInt64,
         kind: RecordKind
     ) {
+        uncheckedBytes += key.count + value.count
+        if uncheckedBytes >= Self.checkIntervalBytes { checkLimit() }
+        if isOverLimit { return }
         let (fingerprint, hash) = (RoutingHash.fingerprint(key), keyHash(key))
         let stripe = stores[Int(UInt32(truncatingIfNeeded: fingerprint)) % stores.count].stripe(hash)
         let entry = StoredRecordHeader(
@@ -82,6 +96,23 @@ package struct BulkLoader: ~Copyable {
     package mutating func finish() {
         for bin in 0..<Self.binCount { empty(bin) }
         for store in stores { store.forEachStripe { $0.shrinkAll() } }
+    }
+
+    private mutating func checkLimit() {
+        uncheckedBytes = 0
+        let limit = pool.limitBytes + pool.limitBytes / 8
+        guard limit > 0 else { return }
+        // While the bins are emptied, their records take memory twice.
+        if let memory = bins, pool.allocatedBytes + 2 * Self.allBinsBytes > limit {
+            for bin in 0..<Self.binCount { empty(bin) }
+            Pages.unmap(memory, bytes: Self.allBinsBytes)
+            bins = nil
+        }
+        guard pool.allocatedBytes > limit else { return }
+        let leastBytes = stores.lazy.map(\.statistics).reduce(0) {
+            $0 + $1.liveBytes + $1.liveCount * (MemoryLayout<StoredRecordHeader>.size + MemoryLayout<Slot>.size)
+        }
+        isOverLimit = leastBytes > limit
     }
 
     private mutating func empty(_ bin: Int) {

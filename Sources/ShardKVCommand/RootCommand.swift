@@ -42,7 +42,9 @@ struct RootCommand: AsyncParsableCommand {
         StandardStream.fillClosed()
         // A write to a closed pipe then returns an error, which is handled separately from other errors.
         signal(SIGPIPE, SIG_IGN)
-        let words = RawArgument.words
+        var words = RawArgument.words
+        let variables = words.first == ServerCommand.configuration.commandName ? ServerVariables() : nil
+        if let variables { words.insert(contentsOf: variables.options, at: 1) }
         do {
             if let fault = UsageAdvice.unknownCommand(in: words) {
                 throw CommandFailure(fault, exitCode: ExitCode.validationFailure.rawValue)
@@ -58,12 +60,12 @@ struct RootCommand: AsyncParsableCommand {
             if !failure.message.isEmpty { StandardStream.note(failure.line) }
             Glibc.exit(failure.exitCode)
         } catch {
-            end(with: error, words)
+            end(with: error, words, variables)
         }
     }
 
     /// Ends the process after an error, or after a request for help.
-    private static func end(with error: any Error, _ words: [String]) -> Never {
+    private static func end(with error: any Error, _ words: [String], _ variables: ServerVariables?) -> Never {
         switch exitCode(for: error) {
         case .failure:
             // The error is not from the argument parser. Exit with 2, because 1 means "not found".
@@ -72,7 +74,7 @@ struct RootCommand: AsyncParsableCommand {
         case .validationFailure:
             let message = fullMessage(for: error)
             let advice = message.contains("Did you mean") ? nil : UsageAdvice.dash(in: words)
-            StandardStream.note(message + (advice.map { "\n" + $0 } ?? ""))
+            StandardStream.note([message, advice, variables?.advice].compactMap(\.self).joined(separator: "\n"))
             Glibc.exit(ExitCode.validationFailure.rawValue)
         default:
             exit(withError: error)

@@ -108,12 +108,11 @@ struct DataDirectory: Sendable {
         }
     }
 
-    /// Writes the rest, and says so if something is missing on the disk.
-    func close(_ logger: Logger) {
-        do {
-            try log.close()
-            if let reason = log.state.reason { logger.error("the disk may lack records: \(reason)") }
-        } catch { logger.error("the last records are not on the disk: \(error)") }
+    /// Writes the rest.
+    /// - Throws: that something is missing on the disk.
+    func close() throws(ShutdownFailure) {
+        do { try log.close() } catch { throw ShutdownFailure(reason: "\(error)") }
+        if let reason = log.state.reason { throw ShutdownFailure(reason: reason) }
     }
 }
 

@@ -31,6 +31,9 @@ struct FollowedRules {
         } catch { return .refused(error.message) }
     }
 
+    /// The next look reads the file, even if it seems unchanged.
+    mutating func forgetFile() { seen = nil }
+
     private static func load(_ path: String) throws(StartFailure) -> AccessList {
         let text: String
         do throws(ShardMapError) { text = String(decoding: try FileSnapshot(path: path).content, as: UTF8.self) } catch

@@ -11,12 +11,11 @@ import KVWire
 package import Logging
 import NIOCore
 import NIOPosix
-import ServiceLifecycle
 import Synchronization
 
 /// One node as a process runs it: the service, its sockets, the shard map's file, the registry, and the clock that
 /// drives them.
-package final class NodeServer: Service {
+package final class NodeServer: Sendable {
     package struct Configuration: Sendable {
         let shardMapPath: String
         let node: String
@@ -271,9 +270,13 @@ package final class NodeServer: Service {
         )
     }
 
-    // MARK: Service
+    // MARK: Running
 
-    package func run() async throws {
+    /// Serves until a signal or another process of the same node ends it.
+    /// - Throws: that the disk lacks records at the end.
+    package func run(_ signals: ServerSignals) async throws(ShutdownFailure) {
+        signals.beginServing()
+        let manager = ServiceManager()
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
                 await self.repeatEvery(Self.tickMilliseconds) {
@@ -290,12 +293,20 @@ package final class NodeServer: Service {
             }
             group.addTask { await self.repeatEvery(1000) { self.followSecurity() } }
             if let data { group.addTask { await data.run(self.node) } }
-            await waitForEnd()
+            group.addTask {
+                for await _ in signals.reloads {
+                    self.security.forgetFiles()
+                    self.followSecurity()
+                }
+            }
+            group.addTask { await manager?.announceReadiness { self.reading.obstacles } }
+            await waitForEnd(signals)
+            manager?.announceEnd()
             await drain()
             group.cancelAll()
         }
         server.shutDown()
-        data?.close(logger)
+        try data?.close()
         logger.info("ended")
     }
 
@@ -322,9 +333,9 @@ package final class NodeServer: Service {
     }
 
     /// Until the process is asked to end, or another one has taken the node's place.
-    private func waitForEnd() async {
+    private func waitForEnd(_ signals: ServerSignals) async {
         await withTaskGroup(of: Void.self) { group in
-            group.addTask { try? await gracefulShutdown() }
+            group.addTask { for await _ in signals.ends { return } }
             group.addTask {
                 while !Task.isCancelled && !self.node.isReplaced { await Self.pause(100) }
             }

@@ -67,6 +67,14 @@ final class SecurityFollower: Sendable {
         }
     }
 
+    /// The next `refresh` reads all files, even if they seem unchanged.
+    func forgetFiles() {
+        logger.info("SIGHUP: reading the certificates and tokens again")
+        security.credentials?.forgetFiles()
+        security.peerCredentials?.forgetFiles()
+        state.withLock { $0.rules?.forgetFile() }
+    }
+
     private func note(_ what: String, _ fault: String?, _ state: inout State) {
         state.faults[what] = fault.map { "the changed \(what) are refused, the last good ones stay: \($0)" }
         if fault == nil { logger.info("the changed \(what) are in force") }

@@ -32,7 +32,7 @@ package struct FoundRecords: Sendable {
         var newestVersions = [Version](repeating: .none, count: shardCount)
         // Their first reader has exclusive access to the records, or compares them first.
         var loader = BulkLoader(stores: stores, pool: pool, now: now.milliseconds)
-        while loader.isComplete,
+        while loader.isComplete, !loader.isOverLimit,
             recovery.loadNext({ record in
                 let index = Int(RoutingHash.fnv1(record.key)) % shardCount
                 newestVersions[index] = max(newestVersions[index], record.version)
@@ -45,6 +45,7 @@ package struct FoundRecords: Sendable {
                 )
             })
         {}
+        if loader.isOverLimit { throw .overLimit(bytes: pool.limitBytes) }
         loader.finish()
         guard loader.isComplete else { throw .noMemory }
         self.newestVersions = newestVersions

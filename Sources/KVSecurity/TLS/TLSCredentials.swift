@@ -82,6 +82,15 @@ package final class TLSCredentials: Sendable {
         }
     }
 
+    /// The next `refresh` reads the files even if they seem unchanged, and reports a fault at once.
+    package func forgetFiles() {
+        state.withLock { state in
+            state.loaded = []
+            state.refused = Self.identities(files)
+            state.isReported = false
+        }
+    }
+
     /// Tries a handshake with itself, in both roles. Without a CA, it trusts the certificate itself.
     private static func refusal(of files: TLSFiles, as node: String?) -> TLSError? {
         guard let node else { return nil }

@@ -4,10 +4,8 @@ import KVCore
 import KVRegistry
 import KVEventLoop
 public import Logging
-import ServiceLifecycle
 import ShardKV
 import ShardKVServer
-import UnixSignals
 
 #if ABLATIONS
     public import KVNode
@@ -22,7 +20,10 @@ struct ServerCommand: AsyncParsableCommand {
         discussion: """
             Serves the shards that the shard map assigns to the node, and reloads the map when its file changes. The \
             node copies new shards from other nodes, and keeps old shards until their new nodes have them. SIGTERM or \
-            SIGINT hands the shards over and ends the server.
+            SIGINT hands the shards over and ends the server. SIGHUP reloads certificates and tokens.
+
+            Each option can also be a variable: SHARDKV_SERVER_MAX_MEMORY=4GiB, SHARDKV_SERVER_INSECURE=true. The \
+            command line wins.
 
             EXAMPLES
               shardkv server --shardmap shardmaps/test-3-node.json --node n1
@@ -53,9 +54,12 @@ struct ServerCommand: AsyncParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: "The memory for records and connections together. Beyond it Sets are refused; 0 = no limit."
+        help: """
+            The memory for records and connections together. Beyond it Sets are refused; 0 = no limit. The default is \
+            three quarters of the cgroup's limit, if there is one.
+            """
     )
-    var maxMemory = ByteSize(bytes: 0)
+    var maxMemory = ByteSize(bytes: (ControlGroup.memoryLimitBytes ?? 0) / 4 * 3)
 
     @Option(
         parsing: .unconditional,
@@ -154,7 +158,19 @@ struct ServerCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        var logger = Logger(label: node) { StreamLogHandler.standardError(label: $0) }
+        let log = LogQueue.standardError
+        defer { log.flush() }
+        do { try await serve(log) } catch {
+            // The last line takes the way of all others, so a reader that hangs cannot keep the process alive.
+            let failure = error as? CommandFailure ?? CommandFailure("\(error)")
+            log.write(failure.line + "\n")
+            throw CommandFailure("", exitCode: failure.exitCode)
+        }
+    }
+
+    private func serve(_ log: LogQueue) async throws {
+        let signals = ServerSignals()
+        var logger = Logger(label: node) { StreamLogHandler(label: $0, stream: log) }
         logger.logLevel = logLevel
         OpenFileLimit.raise()
         warnOfOpenFiles(logger)
@@ -162,14 +178,7 @@ struct ServerCommand: AsyncParsableCommand {
         if let adminListen { admin = try await AdminServer.start(at: adminListen, logger: logger) }
         let server = try await NodeServer.start(configuration(), logger: logger)
         admin?.show(server)
-        let group = ServiceGroup(
-            configuration: .init(
-                services: [.init(service: server, successTerminationBehavior: .gracefullyShutdownGroup)],
-                gracefulShutdownSignals: [.sigterm, .sigint],
-                logger: Logger(label: "shardkv.lifecycle") { _ in SwiftLogNoOpLogHandler() }
-            )
-        )
-        try await group.run()
+        try await server.run(signals)
     }
 
     /// Only warns, because container platforms mount secrets for all users by default.

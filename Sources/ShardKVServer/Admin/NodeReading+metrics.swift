@@ -15,6 +15,13 @@ extension NodeReading {
         text.add("shardkv_ready", "1 = /readyz answers 200.", obstacles.isEmpty ? 1 : 0)
         text.add("shardkv_problems", "Problems that shardkv status names for this node.", Double(status.problems.count))
         text.add("shardkv_connections", "Open connections of clients and nodes.", Double(connectionCount))
+        text.add(
+            "shardkv_dropped_log_lines_total",
+            "Lines that standard error did not take.",
+            .counter,
+            by: "stream",
+            [("stderr", Double(LogQueue.standardError.droppedCount))]
+        )
         addConnections(to: &text)
         addRequests(to: &text)
         addMemory(to: &text)

@@ -1,0 +1,38 @@
+import Glibc
+
+/// The limits that a container or a systemd unit sets for this process, by cgroups of version 1 or 2.
+package enum ControlGroup {
+    /// The least memory limit of the process's group and those above it, in bytes. Nil = there is none.
+    package static var memoryLimitBytes: Int? { memoryLimitBytes(reading: read) }
+
+    /// Version 1 writes "no limit" as a number near 2^63.
+    private static let unlimitedBytes = 1 << 60
+
+    /// - Parameter read: returns a file's text, or nil.
+    static func memoryLimitBytes(reading read: (_ path: String) -> String?) -> Int? {
+        var limits: [Int] = []
+        for line in (read("/proc/self/cgroup") ?? "").split(separator: "\n") {
+            let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
+            guard fields.count == 3, fields[1].isEmpty || fields[1] == "memory" else { continue }
+            let (root, file) =
+                fields[1].isEmpty
+                ? ("/sys/fs/cgroup", "memory.max") : ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+            // A container may see its own group at the root, whatever the path says.
+            let steps = fields[2].split(separator: "/").map(String.init)
+            for depth in 0...steps.count {
+                let text = read(([root] + steps.prefix(depth) + [file]).joined(separator: "/")) ?? ""
+                if let bytes = Int(text.prefix(while: \.isNumber)), bytes < unlimitedBytes { limits.append(bytes) }
+            }
+        }
+        return limits.min()
+    }
+
+    private static func read(_ path: String) -> String? {
+        let file = open(path, O_RDONLY | O_CLOEXEC)
+        guard file >= 0 else { return nil }
+        defer { close(file) }
+        var bytes = [UInt8](repeating: 0, count: 16 << 10)
+        let count = Glibc.read(file, &bytes, bytes.count)
+        return count < 0 ? nil : String(decoding: bytes[..<count], as: UTF8.self)
+    }
+}

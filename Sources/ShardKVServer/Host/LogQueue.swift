@@ -1,0 +1,82 @@
+import Dispatch
+import Glibc
+import Synchronization
+
+/// Takes a server's log lines without ever waiting for their reader. One thread writes them.
+///
+/// A line is dropped and counted if the queue is full, or if its write fails. The log tells the number as soon as it
+/// takes lines again.
+package final class LogQueue: TextOutputStream, Sendable {
+    package static let standardError = LogQueue(descriptor: STDERR_FILENO)
+
+    private struct State {
+        /// The memory of the lines that wait.
+        var bytes = 0
+        var droppedCount = 0
+        /// The part of `droppedCount` that the log has told.
+        var toldCount = 0
+    }
+
+    /// What a waiting line costs beside its text.
+    private static let overheadBytes = 128
+
+    private let descriptor: Int32
+    private let limitBytes: Int
+    private let writer = DispatchQueue(label: "log")
+    private let state = Mutex(State())
+
+    init(descriptor: Int32, limitBytes: Int = 1 << 20) {
+        self.descriptor = descriptor
+        self.limitBytes = limitBytes
+    }
+
+    /// Since the start.
+    var droppedCount: Int { state.withLock { $0.droppedCount } }
+
+    /// - Parameter line: ends with a line break.
+    package func write(_ line: String) {
+        let bytes = line.utf8.count + Self.overheadBytes
+        let fits = state.withLock { state in
+            let fits = state.bytes + bytes <= limitBytes
+            if fits { state.bytes += bytes } else { state.droppedCount += 1 }
+            return fits
+        }
+        guard fits else { return }
+        writer.async { [self] in
+            let isWritten = send(line)
+            let untold = state.withLock { state in
+                state.bytes -= bytes
+                if !isWritten { state.droppedCount += 1 }
+                return isWritten && state.bytes == 0 ? state.droppedCount - state.toldCount : 0
+            }
+            if untold > 0, send("warning: \(untold) log lines were dropped, because standard error did not take them\n")
+            {
+                state.withLock { $0.toldCount += untold }
+            }
+        }
+    }
+
+    /// Gives the waiting lines a limited time to leave. Call it before the process ends.
+    package func flush(withinSeconds seconds: Int = 2) {
+        let done = DispatchSemaphore(value: 0)
+        writer.async { done.signal() }
+        _ = done.wait(timeout: .now() + .seconds(seconds))
+    }
+
+    /// Blocks until the text is written. False = the write failed.
+    private func send(_ text: String) -> Bool {
+        var rest = Array(text.utf8)[...]
+        while !rest.isEmpty {
+            let count = rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
+            if count >= 0 {
+                rest = rest.dropFirst(count)
+            } else if errno == EAGAIN {
+                var waiting = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
+                poll(&waiting, 1, -1)
+            } else if errno != EINTR {
+                return false
+            }
+        }
+        return true
+    }
+}
