@@ -6,6 +6,8 @@
 # Keeps nothing: a cluster that is started again is empty. With --data-dir each node has its records on disk, in
 # DIR/NODE.
 #
+# Each server gets an admin port from 9100 up and a gRPC port from 9200 up, where they are free.
+#
 # Prints "ready" once every node serves all its shards. Ctrl-C or SIGTERM stops the servers, each after its drain, and
 # exits 0. If a server does not start, says why, stops the others and exits 1. A server that ends later is reported
 # and the others go on: a cluster outlives a node.
@@ -38,6 +40,7 @@ fi
 if [ -n "${SHARDKV_BINARY:-}" ]; then
     shardkv=$SHARDKV_BINARY
 else
+    echo "Building ShardKV. The first build takes some minutes; later ones take seconds." >&2
     # shellcheck disable=SC2119
     install_missing
     build=(swift build --package-path "$root" -c release --product shardkv)
@@ -136,9 +139,34 @@ stop_servers() {
     done
 }
 
+# The ports that the shard map or the options name, that a socket of this machine has, or that a node has got.
+taken=" $({
+    { cat "$map" && echo "$*"; } | grep -oE '[0-9]+'
+    cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | while read -r _ address _; do
+        [[ $address != *:* ]] || echo $((16#${address##*:}))
+    done
+} | sort -u | tr '\n' ' ' || true)"
+
+# Gives the next server OPTION with a free port from FIRST up, and sets `address`; not if the user gave that option.
+open_port() { # OPTION FIRST
+    local port=$2
+    address=
+    [[ " ${options[*]} " != *" $1"[\ =]* ]] || return 0
+    while [[ $taken == *" $port "* ]]; do port=$((port + 1)); done
+    taken+="$port "
+    address=127.0.0.1:$port
+    options+=("$1" "$address")
+}
+
+addresses=
 while IFS= read -r name; do
+    options=("$@")
+    open_port --admin-listen 9100
+    addresses+=$'\n'"  $name${address:+  page http://$address}"
+    open_port --grpc-listen 9200
+    addresses+=${address:+  gRPC $address}
     # In a session of its own, so that Ctrl-C reaches this script alone, which then stops all servers.
-    setsid "$shardkv" server --shardmap "$map" --node="$name" ${data:+--data-dir "$data/${name//\//_}"} "$@" >"$(log_of "$name")" 2>&1 </dev/null &
+    setsid "$shardkv" server --shardmap "$map" --node="$name" ${data:+--data-dir "$data/${name//\//_}"} "${options[@]}" >"$(log_of "$name")" 2>&1 </dev/null &
     servers[$!]=$name
 done <<<"$names"
 
@@ -155,6 +183,7 @@ if grep -q "began empty" "$logs/status"; then
 fi
 cat <<END
 ready
+$addresses
 
 The servers' logs are in $logs. Try, in another terminal:
 

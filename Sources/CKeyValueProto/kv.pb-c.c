@@ -1162,6 +1162,141 @@ void   kv__get_status_response__free_unpacked
   assert(message->base.descriptor == &kv__get_status_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__problem_report__init
+                     (Kv__ProblemReport         *message)
+{
+  static const Kv__ProblemReport init_value = KV__PROBLEM_REPORT__INIT;
+  *message = init_value;
+}
+size_t kv__problem_report__get_packed_size
+                     (const Kv__ProblemReport *message)
+{
+  assert(message->base.descriptor == &kv__problem_report__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__problem_report__pack
+                     (const Kv__ProblemReport *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__problem_report__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__problem_report__pack_to_buffer
+                     (const Kv__ProblemReport *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__problem_report__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ProblemReport *
+       kv__problem_report__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ProblemReport *)
+     protobuf_c_message_unpack (&kv__problem_report__descriptor,
+                                allocator, len, data);
+}
+void   kv__problem_report__free_unpacked
+                     (Kv__ProblemReport *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__problem_report__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__peer_status__init
+                     (Kv__PeerStatus         *message)
+{
+  static const Kv__PeerStatus init_value = KV__PEER_STATUS__INIT;
+  *message = init_value;
+}
+size_t kv__peer_status__get_packed_size
+                     (const Kv__PeerStatus *message)
+{
+  assert(message->base.descriptor == &kv__peer_status__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__peer_status__pack
+                     (const Kv__PeerStatus *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__peer_status__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__peer_status__pack_to_buffer
+                     (const Kv__PeerStatus *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__peer_status__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__PeerStatus *
+       kv__peer_status__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__PeerStatus *)
+     protobuf_c_message_unpack (&kv__peer_status__descriptor,
+                                allocator, len, data);
+}
+void   kv__peer_status__free_unpacked
+                     (Kv__PeerStatus *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__peer_status__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__load_sample__init
+                     (Kv__LoadSample         *message)
+{
+  static const Kv__LoadSample init_value = KV__LOAD_SAMPLE__INIT;
+  *message = init_value;
+}
+size_t kv__load_sample__get_packed_size
+                     (const Kv__LoadSample *message)
+{
+  assert(message->base.descriptor == &kv__load_sample__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__load_sample__pack
+                     (const Kv__LoadSample *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__load_sample__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__load_sample__pack_to_buffer
+                     (const Kv__LoadSample *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__load_sample__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__LoadSample *
+       kv__load_sample__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__LoadSample *)
+     protobuf_c_message_unpack (&kv__load_sample__descriptor,
+                                allocator, len, data);
+}
+void   kv__load_sample__free_unpacked
+                     (Kv__LoadSample *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__load_sample__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__connection_usage__init
                      (Kv__ConnectionUsage         *message)
 {
@@ -4594,9 +4729,29 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_response__descriptor =
   (ProtobufCMessageInit) kv__get_shard_contents_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-#define kv__get_status_request__field_descriptors NULL
-#define kv__get_status_request__field_indices_by_name NULL
-#define kv__get_status_request__number_ranges NULL
+static const ProtobufCFieldDescriptor kv__get_status_request__field_descriptors[1] =
+{
+  {
+    "with_load",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusRequest, with_load),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_status_request__field_indices_by_name[] = {
+  0,   /* field[0] = with_load */
+};
+static const ProtobufCIntRange kv__get_status_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
 const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
@@ -4605,14 +4760,14 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   "Kv__GetStatusRequest",
   "kv",
   sizeof(Kv__GetStatusRequest),
-  0,
+  1,
   kv__get_status_request__field_descriptors,
   kv__get_status_request__field_indices_by_name,
-  0,  kv__get_status_request__number_ranges,
+  1,  kv__get_status_request__number_ranges,
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[15] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[16] =
 {
   {
     "node",
@@ -4759,18 +4914,6 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "problems",
-    14,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Kv__GetStatusResponse, n_problems),
-    offsetof(Kv__GetStatusResponse, problems),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "connections",
     15,
     PROTOBUF_C_LABEL_NONE,
@@ -4783,40 +4926,67 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "notices",
-    16,
+    "problems",
+    17,
     PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Kv__GetStatusResponse, n_notices),
-    offsetof(Kv__GetStatusResponse, notices),
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetStatusResponse, n_problems),
+    offsetof(Kv__GetStatusResponse, problems),
+    &kv__problem_report__descriptor,
     NULL,
-    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "peers",
+    18,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetStatusResponse, n_peers),
+    offsetof(Kv__GetStatusResponse, peers),
+    &kv__peer_status__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "load",
+    19,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetStatusResponse, n_load),
+    offsetof(Kv__GetStatusResponse, load),
+    &kv__load_sample__descriptor,
+    NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
   10,   /* field[10] = cluster */
-  13,   /* field[13] = connections */
+  12,   /* field[12] = connections */
   9,   /* field[9] = draining */
+  15,   /* field[15] = load */
   2,   /* field[2] = map_epoch */
   8,   /* field[8] = map_error */
   5,   /* field[5] = memory_bytes */
   6,   /* field[6] = memory_limit_bytes */
   0,   /* field[0] = node */
-  14,   /* field[14] = notices */
   3,   /* field[3] = num_shards */
-  12,   /* field[12] = problems */
+  14,   /* field[14] = peers */
+  13,   /* field[13] = problems */
   11,   /* field[11] = registry */
   1,   /* field[1] = server_version */
   7,   /* field[7] = shards */
   4,   /* field[4] = uptime_ms */
 };
-static const ProtobufCIntRange kv__get_status_response__number_ranges[2 + 1] =
+static const ProtobufCIntRange kv__get_status_response__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 12, 10 },
-  { 0, 15 }
+  { 15, 12 },
+  { 17, 13 },
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -4826,11 +4996,333 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  15,
+  16,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
-  2,  kv__get_status_response__number_ranges,
+  4,  kv__get_status_response__number_ranges,
   (ProtobufCMessageInit) kv__get_status_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__problem_report__field_descriptors[7] =
+{
+  {
+    "kind",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ProblemReport, kind),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "severity",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ProblemReport, severity),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "subject",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ProblemReport, subject),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "nodes",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__ProblemReport, n_nodes),
+    offsetof(Kv__ProblemReport, nodes),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "shards",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_INT32,
+    offsetof(Kv__ProblemReport, n_shards),
+    offsetof(Kv__ProblemReport, shards),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "summary",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ProblemReport, summary),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "remedy",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ProblemReport, remedy),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__problem_report__field_indices_by_name[] = {
+  0,   /* field[0] = kind */
+  3,   /* field[3] = nodes */
+  6,   /* field[6] = remedy */
+  1,   /* field[1] = severity */
+  4,   /* field[4] = shards */
+  2,   /* field[2] = subject */
+  5,   /* field[5] = summary */
+};
+static const ProtobufCIntRange kv__problem_report__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor kv__problem_report__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ProblemReport",
+  "ProblemReport",
+  "Kv__ProblemReport",
+  "kv",
+  sizeof(Kv__ProblemReport),
+  7,
+  kv__problem_report__field_descriptors,
+  kv__problem_report__field_indices_by_name,
+  1,  kv__problem_report__number_ranges,
+  (ProtobufCMessageInit) kv__problem_report__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__peer_status__field_descriptors[6] =
+{
+  {
+    "node",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PeerStatus, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reached",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PeerStatus, reached),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "heard",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PeerStatus, heard),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "lost",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PeerStatus, lost),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unstable",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PeerStatus, unstable),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ended",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PeerStatus, ended),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__peer_status__field_indices_by_name[] = {
+  5,   /* field[5] = ended */
+  2,   /* field[2] = heard */
+  3,   /* field[3] = lost */
+  0,   /* field[0] = node */
+  1,   /* field[1] = reached */
+  4,   /* field[4] = unstable */
+};
+static const ProtobufCIntRange kv__peer_status__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor kv__peer_status__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.PeerStatus",
+  "PeerStatus",
+  "Kv__PeerStatus",
+  "kv",
+  sizeof(Kv__PeerStatus),
+  6,
+  kv__peer_status__field_descriptors,
+  kv__peer_status__field_indices_by_name,
+  1,  kv__peer_status__number_ranges,
+  (ProtobufCMessageInit) kv__peer_status__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__load_sample__field_descriptors[6] =
+{
+  {
+    "age_ms",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LoadSample, age_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "duration_ms",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LoadSample, duration_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "requests",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LoadSample, requests),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "median_microseconds",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LoadSample, median_microseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "p99_microseconds",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LoadSample, p99_microseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "memory_bytes",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LoadSample, memory_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__load_sample__field_indices_by_name[] = {
+  0,   /* field[0] = age_ms */
+  1,   /* field[1] = duration_ms */
+  3,   /* field[3] = median_microseconds */
+  5,   /* field[5] = memory_bytes */
+  4,   /* field[4] = p99_microseconds */
+  2,   /* field[2] = requests */
+};
+static const ProtobufCIntRange kv__load_sample__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor kv__load_sample__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.LoadSample",
+  "LoadSample",
+  "Kv__LoadSample",
+  "kv",
+  sizeof(Kv__LoadSample),
+  6,
+  kv__load_sample__field_descriptors,
+  kv__load_sample__field_indices_by_name,
+  1,  kv__load_sample__number_ranges,
+  (ProtobufCMessageInit) kv__load_sample__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__connection_usage__field_descriptors[7] =

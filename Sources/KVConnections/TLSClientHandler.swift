@@ -14,6 +14,8 @@ package final class TLSClientHandler: ChannelDuplexHandler {
     /// What was written before the server had proved who it is.
     private var waiting: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
     private var hasFailed = false
+    /// Is called when the server has proved who it is.
+    package var onEstablished: ((borrowing TLSSession) -> Void)?
 
     package init(_ context: TLSContext, expectedName: String) {
         session = TLSSession(context, expectedName: expectedName)
@@ -48,7 +50,10 @@ package final class TLSClientHandler: ChannelDuplexHandler {
             _ = try result.get()
         }
         guard succeeded else { return }
-        if session.isEstablished && !wasEstablished { sendWaiting(context) }
+        if session.isEstablished && !wasEstablished {
+            onEstablished?(session)
+            sendWaiting(context)
+        }
         if plain.readableBytes > 0 { context.fireChannelRead(wrapInboundOut(plain)) }
         if session.isClosed { context.close(promise: nil) }
     }

@@ -55,8 +55,7 @@ struct ColdMethod: Sendable {
             try handler.node.raiseVersions(request)
         },
         "kv.Kv.GetStatus": ColdMethod { (handler, frame, now, output) throws(RPCError) in
-            _ = try GetStatusRequest(decoding: frame.payload)
-            return StatusAnswer(handler, frame.requestID)
+            StatusAnswer(handler, frame.requestID, try GetStatusRequest(decoding: frame.payload))
         },
         "kv.Kv.GetShardMap": unary { (handler, request: GetShardMapRequest, now) throws(RPCError) in
             try handler.node.shardMap(request)

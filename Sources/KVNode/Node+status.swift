@@ -13,9 +13,23 @@ extension Node {
         return status
     }
 
+    /// With the digests and the load, as another node would get it. It takes long, so no event loop calls it.
+    package func fullStatus(now: MonotonicTime) -> GetStatusResponse {
+        var status = status(now: now)
+        status.load = info.load.withLock { $0.samples(now: now) }
+        for index in status.shards.indices {
+            status.shards[index].digest = withStores {
+                guard let store = table.store(status.shards[index].shard)?.takeUnretainedValue() else { return 0 }
+                var (root, budget) = (RootDigest(), Int.max / 2)
+                _ = root.add(store, budget: &budget)
+                return root.value
+            }
+        }
+        return status
+    }
+
     func statusWithoutShards(now: MonotonicTime) -> GetStatusResponse {
         let statusInputs = info.statusInputs.withLock { $0 }
-        let problems = problems
         var status = GetStatusResponse(
             node: name,
             serverVersion: info.serverVersion,
@@ -28,8 +42,8 @@ extension Node {
             isDraining: statusInputs.isDraining,
             cluster: cluster.name,
             registry: info.registry,
-            problems: problems.filter { $0.severity != .notice }.map(\.text) + statusInputs.securityProblems,
-            notices: problems.filter { $0.severity == .notice }.map(\.text)
+            problems: problems.map(\.report),
+            peers: replication.withLock { $0.peerStatuses }
         )
         status.connections = statusInputs.connections
         return status
@@ -37,18 +51,24 @@ extension Node {
 
     /// The problems that this node knows by itself, in the order of `shardkv status`.
     package var problems: [Problem] {
-        let found = info.statusInputs.withLock { $0.problems }.sorted { $0.key < $1.key }.flatMap(\.value)
-        return (found + [diskProblem].compactMap(\.self) + replication.withLock { $0.problems }).merged
+        let inputs = info.statusInputs.withLock { $0 }
+        var problems = inputs.problems.sorted { $0.key < $1.key }.flatMap(\.value)
+        problems += [diskProblem, memoryProblem, servingProblem].compactMap(\.self)
+        if !inputs.mapError.isEmpty { problems.append(.mapRefused(at: name, inputs.mapError)) }
+        return (problems + replication.withLock { $0.problems }).merged
+    }
+
+    /// From 90 % of the limit on.
+    private var memoryProblem: Problem? {
+        guard pool.limitBytes > 0 else { return nil }
+        let percent = Int(100 * Double(pool.allocatedBytes) / Double(pool.limitBytes))
+        return percent < 90 ? nil : .memoryFull(at: name, percent: percent, isFull: !hasRoom)
     }
 
     /// Replaces the problems that one part of the process has found.
     /// - Parameter source: names that part, such as `registry`.
     package func setProblems(_ problems: [Problem], from source: String) {
         info.statusInputs.withLock { $0.problems[source] = problems }
-    }
-
-    package func setSecurityProblems(_ problems: [String]) {
-        info.statusInputs.withLock { $0.securityProblems = problems.map { "\(name): \($0)" } }
     }
 
     /// What the node's connections hold, for its status.

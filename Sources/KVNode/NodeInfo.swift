@@ -8,8 +8,6 @@ final class NodeInfo: Sendable {
     /// What the server's process knows of the node, for its status.
     struct StatusInputs {
         var mapError = ""
-        /// What an operator has to do about certificates and tokens.
-        var securityProblems: [String] = []
         var isDraining = false
         /// By the part of the process that found them.
         var problems: [String: [Problem]] = [:]
@@ -21,6 +19,8 @@ final class NodeInfo: Sendable {
     let registry: String
     let startedAt: MonotonicTime
     let statusInputs = Mutex(StatusInputs())
+    let readiness = Mutex(ReadinessHistory())
+    let load: Mutex<LoadHistory>
     private let meters = Mutex<[RequestMeter]>([])
     /// The map that a client got last, and its epoch.
     private let mapJSON = Mutex<(epoch: UInt64, text: [UInt8])>((0, []))
@@ -29,6 +29,7 @@ final class NodeInfo: Sendable {
         self.serverVersion = serverVersion
         self.registry = registry
         self.startedAt = startedAt
+        load = Mutex(LoadHistory(now: startedAt))
     }
 
     /// Makes the meter of one thread. `requestTotals` includes it.

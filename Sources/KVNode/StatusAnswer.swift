@@ -1,6 +1,7 @@
 import KVCore
 import KVStorage
 import KVWire
+import Synchronization
 
 /// The node's status, in steps of a few shards or of a part of one shard's digest.
 final class StatusAnswer: LongAnswer {
@@ -9,12 +10,14 @@ final class StatusAnswer: LongAnswer {
 
     private let handler: NodeHandler
     private let requestID: UInt32
+    private let request: GetStatusRequest
     /// Where the response begins in the output.
     private var start: Int?
     private var shard = 1
     private var digest: RootDigest?
 
-    init(_ handler: NodeHandler, _ requestID: UInt32) {
+    init(_ handler: NodeHandler, _ requestID: UInt32, _ request: GetStatusRequest) {
+        self.request = request
         self.handler = handler
         self.requestID = requestID
     }
@@ -24,7 +27,9 @@ final class StatusAnswer: LongAnswer {
         guard let start else {
             start = output.count
             handler.frames.beginFrame(in: output)
-            node.statusWithoutShards(now: now).append(to: output)
+            var status = node.statusWithoutShards(now: now)
+            if request.withLoad { status.load = node.info.load.withLock { $0.samples(now: now) } }
+            status.append(to: output)
             return false
         }
         if shard > node.shardCount {

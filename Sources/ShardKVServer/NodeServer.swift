@@ -23,6 +23,8 @@ package final class NodeServer: Sendable {
         let security: ServerSecurity
         /// Returns nil for the registry of the shard map's file on this machine.
         package var openRegistry: @Sendable () throws(RegistryError) -> (any Registry)? = { nil }
+        /// Nil = the registry needs no TLS.
+        package var etcdSecurity: EtcdSecurity?
         package var grpcListen: ListenAddress?
         /// Nil = the registry has the cluster's secret.
         package var fileSecret: String?
@@ -50,6 +52,8 @@ package final class NodeServer: Sendable {
     private static let tickMilliseconds = 50
     /// How often the node asks whether the registry takes writes.
     private static let registryMilliseconds = 1000
+    /// How often a ready node checks that it still is.
+    private static let readinessMilliseconds = 500
     /// How long clients have to read their answers, after GOAWAY and the last late answer.
     private static let farewellMilliseconds = 500
 
@@ -106,7 +110,12 @@ package final class NodeServer: Sendable {
         self.membership = membership
         self.file = Mutex(file)
         publisher = MapPublisher(membership)
-        security = SecurityFollower(configuration.security, logger)
+        security = SecurityFollower(
+            node: configuration.node,
+            configuration.security,
+            etcd: configuration.etcdSecurity,
+            logger
+        )
         if map == nil, try await membership.entry("map") == nil {
             throw RegistryError(.unusable, "shard map \(configuration.shardMapPath): \(fault ?? "")")
         }
@@ -174,6 +183,7 @@ package final class NodeServer: Sendable {
         self.node = node
         node.setMapError(mapError)
         server = Self.makeServer(configuration, at: address, logger, node, environment.dialer)
+        server.setServing(false)
         try Self.listen(server, configuration, membership, logger)
         let incarnation = try await membership.register(at: address, disk: data?.found.disk)
         if let reason = data?.begin(incarnation: incarnation) {
@@ -253,12 +263,14 @@ package final class NodeServer: Sendable {
         let now = environment.now
         return NodeReading(
             status: node.status(now: now),
+            map: node.map,
+            readiness: node.readiness,
             replication: node.replicationGauges,
             requests: node.requestTotals,
             shedRequests: Overload.count.load(ordering: .relaxed),
             connectionCount: server.connectionCount,
             slowConnectionCount: server.slowConnectionCount,
-            certificateExpiresAtSeconds: security.expiresAtSeconds,
+            certificates: security.certificates,
             residentBytes: ProcessMemory.residentBytes,
             log: data.map {
                 .init(
@@ -269,6 +281,8 @@ package final class NodeServer: Sendable {
             }
         )
     }
+
+    func makeSurvey() -> ClusterSurvey { ClusterSurvey(node, environment) }
 
     // MARK: Running
 
@@ -292,6 +306,8 @@ package final class NodeServer: Sendable {
                 for await snapshot in self.membership.registry.changes(since: self.revision) { self.take(snapshot) }
             }
             group.addTask { await self.repeatEvery(1000) { self.followSecurity() } }
+            group.addTask { await self.followReadiness() }
+            group.addTask { await self.repeatEvery(Node.loadSampleMilliseconds) { self.node.sampleLoad() } }
             if let data { group.addTask { await data.run(self.node) } }
             group.addTask {
                 for await _ in signals.reloads {
@@ -299,7 +315,7 @@ package final class NodeServer: Sendable {
                     self.followSecurity()
                 }
             }
-            group.addTask { await manager?.announceReadiness { self.reading.obstacles } }
+            group.addTask { await manager?.announceReadiness { self.node.readiness.obstacles } }
             await waitForEnd(signals)
             manager?.announceEnd()
             await drain()
@@ -322,7 +338,16 @@ package final class NodeServer: Sendable {
             hasOtherNodes: addresses.count > 1,
             wrongPeers: environment.dialer.wrongPeers
         )
-        node.setSecurityProblems(security.refresh(neighbours))
+        node.setProblems(security.refresh(neighbours), from: "security")
+    }
+
+    /// Tells gRPC's health service. A node that is not ready looks more often, so that it gets requests soon.
+    private func followReadiness() async {
+        while !Task.isCancelled {
+            let isReady = node.readiness.isReady
+            server.setServing(isReady)
+            await Self.pause(isReady ? Self.readinessMilliseconds : Self.tickMilliseconds)
+        }
     }
 
     private func checkRegistry() async {
@@ -351,8 +376,8 @@ package final class NodeServer: Sendable {
         // A map that was changed just now may give the node's shards to others.
         await followFile()
         if let snapshot = try? await membership.registry.read() { take(snapshot) }
-        server.setServing(false)
         node.beginDraining()
+        server.setServing(false)
         let deadline = ContinuousClock.now + configuration.drainTimeout
         while node.isHandoverPending, ContinuousClock.now < deadline { await Self.pause(10) }
         if node.isHandoverPending {

@@ -1,4 +1,5 @@
 import KVCore
+import KVNode
 import KVSecurity
 import KVEventLoop
 import Logging
@@ -24,26 +25,29 @@ final class SecurityFollower: Sendable {
         /// Why a changed file is refused, by the kind of file.
         var faults: [String: String] = [:]
         /// The problems that the last call found.
-        var problems: [String] = []
+        var problems: [Problem] = []
         var secondsUntilRefusals = 0
     }
 
+    private let node: String
     private let security: ServerSecurity
+    private let etcd: EtcdSecurity?
     private let logger: Logger
     private let state: Mutex<State>
 
-    init(_ security: ServerSecurity, _ logger: Logger) {
+    init(node: String, _ security: ServerSecurity, etcd: EtcdSecurity?, _ logger: Logger) {
+        self.node = node
         self.security = security
+        self.etcd = etcd
         state = Mutex(State(rules: security.rules))
         self.logger = logger
     }
 
-    /// The last second of the server's certificate, since 1970; nil = it has none.
-    var expiresAtSeconds: Int? { security.credentials?.context.expiresAtSeconds }
+    /// All that the server depends on: its own with its chain, the CAs, and those for etcd.
+    var certificates: [Certificate] { (security.credentials?.context.certificates ?? []) + (etcd?.certificates ?? []) }
 
     /// Looks at the files, and logs what is new; to be called once a second.
-    /// - Returns: what an operator has to do.
-    func refresh(_ neighbours: Neighbours) -> [String] {
+    func refresh(_ neighbours: Neighbours) -> [Problem] {
         // These credentials use the same files, so their errors are reported only once.
         _ = security.peerCredentials?.refresh(host: neighbours.host)
         return state.withLock { state in
@@ -58,10 +62,13 @@ final class SecurityFollower: Sendable {
             case .refused(let why): note("tokens", why, &state)
             }
             logRefusals(&state)
+            state.faults["certificates for etcd"] = etcd?.refresh()
             let problems =
-                state.faults.sorted { $0.key < $1.key }.map(\.value) + [expiry].compactMap(\.self)
-                + connectionProblems(neighbours)
-            for problem in problems where !state.problems.contains(problem) { logger.error("\(problem)") }
+                state.faults.sorted { $0.key < $1.key }.map { Problem.fileRefused(at: node, files: $0, $1) }
+                + expiryProblems + connectionProblems(neighbours)
+            for problem in problems where !state.problems.contains(problem) {
+                logger.log(level: problem.severity == .notice ? .notice : .error, "\(problem.text)")
+            }
             state.problems = problems
             return problems
         }
@@ -76,7 +83,7 @@ final class SecurityFollower: Sendable {
     }
 
     private func note(_ what: String, _ fault: String?, _ state: inout State) {
-        state.faults[what] = fault.map { "the changed \(what) are refused, the last good ones stay: \($0)" }
+        state.faults[what] = fault
         if fault == nil { logger.info("the changed \(what) are in force") }
     }
 
@@ -87,22 +94,29 @@ final class SecurityFollower: Sendable {
         logger.warning("a request was refused: \(refusals.last)", metadata: ["refusals": "\(refusals.count)"])
     }
 
-    private func connectionProblems(_ neighbours: Neighbours) -> [String] {
+    private func connectionProblems(_ neighbours: Neighbours) -> [Problem] {
         if security.isMapSecure, neighbours.hasOtherNodes, let refusal = security.credentials?.refusal {
-            return ["\(refusal): replace the certificate"]
+            return [.certificateRefused(at: node, refusal.description)]
         }
         if security.isMapSecure, let host = neighbours.host, security.credentials?.context.isFor(host) == false {
-            return ["clients refuse the certificate: it is not for \(host); make one that names this address"]
+            return [.certificateLacksHost(at: node, host)]
         }
-        let advice = security.isMapSecure && !security.hasAuthority ? "; this node has no --tls-ca" : ""
-        return neighbours.wrongPeers.sorted { $0.key < $1.key }.map { "cannot connect to \($0): \($1)\(advice)" }
+        let lacksAuthority = security.isMapSecure && !security.hasAuthority
+        return neighbours.wrongPeers.sorted { $0.key < $1.key }.map {
+            .wrongPeer(at: node, $0, $1, lacksAuthority: lacksAuthority)
+        }
     }
 
-    private var expiry: String? {
-        guard let expiresAtSeconds else { return nil }
-        let left = expiresAtSeconds - Int(SteadyClock.wall.milliseconds / 1000)
-        if left <= 0 { return "the certificate has expired: renew it" }
-        return left < Self.warningSeconds
-            ? "the certificate expires in \(left / 86_400) days: renew it" : nil
+    private var expiryProblems: [Problem] {
+        let now = Int(SteadyClock.wall.milliseconds / 1000)
+        return certificates.filter { $0.expiresAtSeconds < now + Self.warningSeconds }.map {
+            .certificateExpires(
+                at: node,
+                subject: $0.subject,
+                source: $0.source,
+                secondsLeft: $0.expiresAtSeconds - now,
+                isSpare: $0.isSpare
+            )
+        }
     }
 }

@@ -192,8 +192,9 @@ class ServiceTests(ClusterTest):
 class FailureTests(ClusterTest):
     def test_a_node_that_leaves_says_so_and_others_go_on(self) -> None:
         health = health_pb2_grpc.HealthStub(self.channels["n1"])
-        states = health.Watch(health_pb2.HealthCheckRequest(service="kv.Kv"))
-        self.assertEqual(next(states).status, health_pb2.HealthCheckResponse.SERVING)
+        states = health.Watch(health_pb2.HealthCheckRequest(service="kv.Kv"), timeout=120)
+        while next(states).status != health_pb2.HealthCheckResponse.SERVING:
+            pass
         self.assert_fails(grpc.StatusCode.NOT_FOUND, health.Check, health_pb2.HealthCheckRequest(service="none"))
         keys = [b"kept %d" % number for number in range(30)]
         for key in keys:

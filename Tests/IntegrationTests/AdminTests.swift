@@ -24,7 +24,12 @@ extension ProcessTests {
             #expect(metrics.contains("\nshardkv_ready 1\n"))
             #expect(metrics.contains("\nshardkv_connections_ended_total{limit=\"memory\"} 0\n"))
             #expect(try ask(port, "HEAD /metrics").hasSuffix("\r\n\r\n"))
-            #expect(try ask(port, "GET /").hasPrefix("HTTP/1.1 404 "))
+            let page = try ask(port, "GET /")
+            #expect(
+                page.contains("Content-Type: text/html") && page.contains("Content-Security-Policy: default-src 'none'")
+            )
+            #expect(try ask(port, "GET /status.json").contains(#"{"ready": true, "problems": [], "#))
+            #expect(try ask(port, "GET /keys").hasPrefix("HTTP/1.1 404 "))
             #expect(try ask(port, "DELETE /metrics").hasPrefix("HTTP/1.1 405 "))
             #expect(try ask(port, "nonsense").hasPrefix("HTTP/1.1 400 "))
             let halfClosed = try RawConnection(port)
@@ -82,13 +87,15 @@ extension ProcessTests {
             #expect(prometheus.isRunning)
         }
 
-        @Test func aRefusedMapMakesItUnready() async throws {
+        /// All nodes refuse the same map, and still serve.
+        @Test func aRefusedMapIsToldAndLeavesItReady() async throws {
             let port = try freePorts(1)[0]
             let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--admin-listen", "127.0.0.1:\(port)"])
             try await cluster.waitReady()
             try Data("{}".utf8).write(to: URL(fileURLWithPath: cluster.mapPath), options: .atomic)
-            try await eventually("the refusal") { try ask(port, "GET /readyz").hasPrefix("HTTP/1.1 503 ") }
-            #expect(try ask(port, "GET /readyz").contains("the newest shard map is refused"))
+            try await eventually("the refusal") {
+                try ask(port, "GET /readyz").contains("\r\nready\n! n1: the newest shard map is refused")
+            }
             #expect(try ask(port, "GET /metrics").contains("\nshardkv_map_refused 1\n"))
         }
 

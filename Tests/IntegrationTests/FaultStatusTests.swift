@@ -112,7 +112,7 @@ extension ProcessTests {
             let nodes = cluster.nodes.map { "127.0.0.1:\(cluster.port($0))" }.joined(separator: ",")
             try await eventually("the refusal") {
                 let line = try await shardkv("status", "--nodes", nodes).text.prefix { $0 != "\n" }
-                return line.hasPrefix("! n1: its newest shard map is refused, correct it: ") && line.contains("missing")
+                return line.hasPrefix("! n1, n2: the newest shard map is refused: ") && line.contains("missing")
             }
         }
 

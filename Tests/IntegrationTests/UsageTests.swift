@@ -20,7 +20,7 @@ extension ProcessTests {
         /// At once: nothing is built, installed or written before.
         @Test(arguments: [
             "run-cluster", "test", "test-slow", "test-python", "chaos", "simulate", "generate-proto", "package",
-            "rolling-restart",
+            "rolling-restart", "test-page",
         ])
         func scriptsHaveHelp(name: String) async throws {
             let script = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()

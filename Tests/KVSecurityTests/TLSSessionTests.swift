@@ -257,20 +257,20 @@ struct TLSSessionTests {
         let certificates = try TestCertificates(["n1@127.0.0.1"])
         let files = TLSFiles(certificate: certificates.certificate("n1"), key: certificates.key("n1"))
         let credentials = try TLSCredentials(files, role: .server(needsCertificate: false))
-        let expiry = try #require(credentials.context.expiresAtSeconds)
+        let expiry = try #require(credentials.context.certificates.first?.expiresAtSeconds)
         #expect(credentials.refresh() == .none)
 
         try certificates.make(["n1@127.0.0.1"], days: 60)
         #expect(credentials.refresh() == .loaded)
         #expect(credentials.refresh() == .none)
-        #expect(try #require(credentials.context.expiresAtSeconds) > expiry + 29 * 86400)
+        #expect(try #require(credentials.context.certificates.first?.expiresAtSeconds) > expiry + 29 * 86400)
 
         // The key is another one's, for as long as two looks: only then it is a fault.
         try "nothing".write(toFile: certificates.key("n1"), atomically: true, encoding: .utf8)
         #expect(credentials.refresh() == .none)
         guard case .refused = credentials.refresh() else { return #expect(Bool(false), "the fault was not told") }
         #expect(credentials.refresh() == .none)
-        #expect(try #require(credentials.context.expiresAtSeconds) > expiry + 29 * 86400)
+        #expect(try #require(credentials.context.certificates.first?.expiresAtSeconds) > expiry + 29 * 86400)
         try certificates.make(["n1@127.0.0.1"])
         #expect(credentials.refresh() == .loaded)
     }

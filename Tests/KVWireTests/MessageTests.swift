@@ -181,8 +181,9 @@ struct MessageTests {
                 isDraining: true,
                 cluster: "0123",
                 registry: "etcd",
-                problems: ["", "one"],
-                notices: ["another"]
+                problems: [ProblemReport(kind: "one", nodes: ["", "n1"], shards: [1, 300], summary: "two")],
+                peers: [PeerStatus(node: "n2", isHeard: true, isLost: true)],
+                load: [LoadSample(ageMilliseconds: 1, requests: .max, p99Microseconds: 2)]
             )
         )
     }

@@ -216,8 +216,14 @@ enum VectorMessages {
             isDraining: fields.flag("draining"),
             cluster: fields.text("cluster"),
             registry: fields.text("registry"),
-            problems: fields.texts("problems"),
-            notices: fields.texts("notices")
+            problems: fields.messages("problems").map {
+                ProblemReport(
+                    kind: $0.text("kind"),
+                    severity: $0.text("severity"),
+                    nodes: $0.texts("nodes"),
+                    summary: $0.text("summary")
+                )
+            }
         )
     }
 }

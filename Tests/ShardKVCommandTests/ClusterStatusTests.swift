@@ -1,5 +1,7 @@
+import KVNode
 import KVSharding
 import KVWire
+import ShardKVServer
 import Testing
 
 @testable import ShardKVCommand
@@ -34,7 +36,7 @@ import Testing
                     mapError: mapError,
                     isDraining: false,
                     registry: "/registry",
-                    problems: mapError.isEmpty ? [] : ["shard 2 has no node that serves it"]
+                    problems: mapError.isEmpty ? [] : [Problem.mapRefused(at: node, mapError).report]
                 )
             )
         )
@@ -58,7 +60,7 @@ import Testing
         let silent = ClusterStatus.Node(
             name: "n2",
             address: "127.0.0.1:9002",
-            answer: .failure(CommandFailure("UNAVAILABLE: refused"))
+            answer: .failure(.init("UNAVAILABLE: refused"))
         )
         var coming = shard(2, .joining)
         (coming.source, coming.copiedKeys, coming.copiedBytes) = ("n3", 4, 2048)
@@ -68,16 +70,15 @@ import Testing
         )
         #expect(
             status.text == """
-                ! shard 2 has no node that serves it
-                ! n1: its newest shard map is refused, correct it: no nodes
-                ! n2 does not answer, and 1 shard lacks a replica: start it, or replace it: \
-                shardkv shardmap replace n2 NEW --address HOST:PORT
-                ! n2: UNAVAILABLE: refused
+                ! n2 does not answer, and 1 shard lacks a replica: check its machine and the network to it; \
+                if it is gone for good, replace it: shardkv shardmap replace n2 NEW --address HOST:PORT
+                ! n1: the newest shard map is refused: no nodes: correct it; shardkv shardmap check FILE lists its faults
 
                 NODE  ADDRESS         STATE        SHARDS  KEYS  MEMORY   EPOCH  MOVES
                 n1    127.0.0.1:9001  up           1       30    3.0 MiB  7      2 from n3 (4 keys, 2.0 KiB); 3 leaves
                 n2    127.0.0.1:9002  unreachable  -       -     -        -      -
 
+                n2: UNAVAILABLE: refused
                 registry /registry
 
                 """
@@ -85,7 +86,7 @@ import Testing
         #expect(status.obstacles.contains("n2: UNAVAILABLE: refused"))
         #expect(
             status.json.description.contains(
-                #"{"node": "n2", "address": "127.0.0.1:9002", "error": "UNAVAILABLE: refused"}"#
+                #"{"node": "n2", "address": "127.0.0.1:9002", "zone": "127.0.0.1", "error": "UNAVAILABLE: refused"}"#
             )
         )
     }
@@ -102,41 +103,6 @@ import Testing
         var different = ready
         different.differing = [2]
         #expect(different.text.hasPrefix("! shard 2: the replicas differ") && !different.isReady)
-    }
-
-    @Test func recoverIsAdvisedOnlyForNodesThatNobodyReaches() throws {
-        var waiting = shard(1, .waiting)
-        waiting.awaited = ["n2"]
-        var said = try answer("n1", [waiting]).answer.get()
-        said.problems = ["shard 1: n1 waits for n2: check the network between them", "n2 does not answer, and so on"]
-        let n1 = ClusterStatus.Node(name: "n1", address: "", answer: .success(said))
-
-        let cutOff = ClusterStatus(map: try map(), nodes: [n1, answer("n2", [shard(1, .serving)])])
-        #expect(
-            cutOff.problems == [said.problems[0], "n1 does not reach n2, which runs: check the network between them"]
-        )
-        #expect(cutOff.objection(toRecovering: 1, without: "n2") == "n2 is there and answers")
-        #expect(cutOff.objection(toRecovering: 1, without: "n3") == "shard 1 is served by n2")
-        #expect(!ClusterStatus(map: try map(), nodes: [n1]).text.contains("shardkv recover"))
-
-        let silent = ClusterStatus.Node(name: "n2", address: "", answer: .failure(CommandFailure("refused")))
-        let lost = ClusterStatus(map: try map(), nodes: [n1, silent])
-        #expect(lost.problems[0].hasSuffix("shardkv recover --without n2") && !lost.problems.contains(said.problems[0]))
-        #expect(lost.objection(toRecovering: 1, without: "n2") == nil)
-    }
-
-    @Test func whatAllNodesSayIsNamedOnce() {
-        let lines = ClusterStatus.united([
-            ["shards 1, 4: waiting for n3: recover --without n3", "the clock of n2 differs"],
-            ["shards 2, 4: waiting for n3: recover --without n3"],
-            ["the clock of n2 differs", "the disk of n3 is full"],
-        ])
-        #expect(
-            lines == [
-                "shards 1, 2, 4: waiting for n3: recover --without n3", "the clock of n2 differs",
-                "the disk of n3 is full",
-            ]
-        )
     }
 
     @Test func ofManyShardsTheFirstAreNamed() {

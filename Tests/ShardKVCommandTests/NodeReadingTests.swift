@@ -7,24 +7,17 @@ import Testing
 @testable import ShardKVServer
 
 @Suite struct NodeReadingTests {
-    private func reading(
-        _ shards: [ShardStatus],
-        mapEpoch: UInt64 = 7,
-        mapError: String = "",
-        isDraining: Bool = false
-    ) -> NodeReading {
+    private func reading(_ shards: [ShardStatus]) -> NodeReading {
         NodeReading(
             status: GetStatusResponse(
                 node: "n1",
                 serverVersion: "1.2.3",
-                mapEpoch: mapEpoch,
+                mapEpoch: 7,
                 shardCount: 40,
                 uptimeMilliseconds: 1500,
                 memoryBytes: 3 << 20,
                 memoryLimitBytes: 0,
-                shards: shards,
-                mapError: mapError,
-                isDraining: isDraining
+                shards: shards
             ),
             replication: .init(),
             connectionCount: 2
@@ -35,35 +28,34 @@ import Testing
         ShardStatus(shard: number, state: state, keys: 10, bytes: 100, tombstones: 1)
     }
 
-    @Test func aNodeIsReadyWhenItServesAllThatTheMapWants() {
-        #expect(reading([]).obstacles == [])
-        // What leaves is not wanted here any more.
-        #expect(reading([shard(1, .serving), shard(2, .leaving)]).obstacles == [])
-    }
-
-    @Test func eachObstacleIsNamed() {
-        #expect(reading([], isDraining: true).obstacles == ["the node is draining"])
-        #expect(reading([], mapEpoch: 0).obstacles.count == 1)
+    @Test func statusMetricsAndHealthShowTheSameProblems() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.block(["n1"], to: ["n2", "n3"])
+        let problem = try #require(cluster.status.problems.first)
+        var reading = reading([])
+        (reading.status, reading.map) = (try #require(cluster.statuses["n1"]), cluster.map)
+        #expect(reading.readinessText == "ready\n! \(problem.text)\n")
+        let metrics = reading.metrics(problems: cluster.status.problems)
+        #expect(metrics.contains("\nshardkv_problem{kind=\"link_down\",severity=\"warning\",nodes=\"n1\"} 1\n"))
+        #expect(metrics.contains("\nshardkv_problems 1\n"))
         #expect(
-            reading([], mapError: "two\nlines").obstacles == ["the newest shard map is refused, correct it: two lines"]
-        )
-        let shards = [shard(1, .joining)] + (2...13).map { shard($0, .waiting) }
-        #expect(
-            reading(shards).obstacles == [
-                "not served yet, copied to this node: shard 1",
-                "not served yet, waiting for other nodes: shard 2, 3, 4, 5, 6, 7, 8, 9, 10, 11 and 2 more",
-            ]
+            cluster.status.json.description.contains(
+                #"{"kind": "link_down", "severity": "warning", "nodes": ["n1"], "shards": [], "#
+                    + #""summary": "\#(problem.summary)", "remedy": "\#(problem.remedy)"}"#
+            )
         )
     }
 
     @Test func metricsSumTheShardsByState() {
         let lines = Set(
-            reading([shard(1, .serving), shard(2, .serving), shard(3, .waiting)]).metrics.split(separator: "\n")
+            reading([shard(1, .serving), shard(2, .serving), shard(3, .waiting)]).metrics(problems: []).split(
+                separator: "\n"
+            )
         )
         let expected = [
             "# TYPE shardkv_keys gauge", #"shardkv_keys{state="serving"} 20"#, #"shardkv_shards{state="waiting"} 1"#,
             #"shardkv_shards{state="joining"} 0"#, #"shardkv_build_info{version="1.2.3"} 1"#,
-            "shardkv_uptime_seconds 1.5", #"shardkv_memory_bytes{use="records"} 300"#, "shardkv_ready 0",
+            "shardkv_uptime_seconds 1.5", #"shardkv_memory_bytes{use="records"} 300"#, "shardkv_ready 1",
             "shardkv_memory_limited_bytes 3145728", "shardkv_connections 2",
         ]
         for line in expected { #expect(lines.contains(Substring(line))) }
@@ -86,7 +78,7 @@ import Testing
         total.nanoseconds = 3_000_000_000
         var reading = reading([])
         reading.requests = [total, RequestMeter.Total(method: "Set")]
-        let lines = Set(reading.metrics.split(separator: "\n"))
+        let lines = Set(reading.metrics(problems: []).split(separator: "\n"))
         let expected = [
             #"shardkv_requests_total{method="Get"} 40"#, #"shardkv_requests_total{method="Set"} 0"#,
             #"shardkv_request_errors_total{method="Get",code="UNAVAILABLE"} 2"#,
@@ -102,13 +94,14 @@ import Testing
         let (admin, reading) = (AdminServer(), reading([]))
         let count = Atomic(0)
         let (began, mayEnd) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
-        admin.show {
+        let read: @Sendable () -> NodeReading = {
             if count.add(1, ordering: .relaxed).oldValue == 0 {
                 began.signal()
                 mayEnd.wait()
             }
             return reading
         }
+        admin.show(.init(reading: read, cluster: { nil }))
         let answers = DispatchGroup()
         for number in 0..<100 {
             answers.enter()

@@ -1,4 +1,5 @@
 import KVSharding
+import ShardKVServer
 import Testing
 
 @testable import ShardKVCommand

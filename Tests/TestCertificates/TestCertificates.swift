@@ -28,6 +28,28 @@ package final class TestCertificates: Sendable {
         ])
     }
 
+    /// Makes a certificate for `name` and 127.0.0.1, or that of another CA.
+    /// - Parameter issuer: `ca`, or a CA that this function has made.
+    package func issue(_ name: String, by issuer: String, days: Int = 30, isAuthority: Bool = false) throws {
+        let extensions =
+            isAuthority
+            ? ["basicConstraints=critical,CA:TRUE", "keyUsage=critical,keyCertSign"]
+            : ["subjectAltName=DNS:\(name),IP:127.0.0.1", "extendedKeyUsage=serverAuth,clientAuth"]
+        try run(
+            [
+                "/usr/bin/openssl", "req", "-x509", "-config", "/dev/null", "-newkey", "ed25519", "-nodes",
+                "-days", "\(days)", "-subj", "/CN=\(name)", "-keyout", key(name), "-out", certificate(name),
+                "-CA", certificate(issuer), "-CAkey", key(issuer),
+            ] + extensions.flatMap { ["-addext", $0] }
+        )
+    }
+
+    /// Adds certificates to the file of another one.
+    package func append(_ names: String..., to target: String) throws {
+        let texts = try ([target] + names).map { try String(contentsOfFile: certificate($0), encoding: .utf8) }
+        try texts.joined().write(toFile: certificate(target), atomically: true, encoding: .utf8)
+    }
+
     private func run(_ command: [String]) throws {
         let child = try Child(command, log: URL(filePath: "/dev/null"))
         child.join()

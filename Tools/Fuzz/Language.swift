@@ -167,7 +167,7 @@ struct HTTPLanguage: Language {
 
     func speak(_ fuzzer: inout RequestFuzzer) -> [UInt8] {
         let method = fuzzer.chance(0.9) ? "GET" : fuzzer.pick(["HEAD", "POST", "CONNECT"])
-        let path = fuzzer.pick(["/healthz", "/readyz", "/metrics", "/", "/%", "/healthz?a=\u{E4}"])
+        let path = fuzzer.pick(["/healthz", "/readyz", "/metrics", "/", "/status.json", "/%", "/healthz?a=\u{E4}"])
         let odd = [
             "Content-Length: 99999999999999999999", "Content-Length: 100000", "Transfer-Encoding: chunked",
             "Connection: close", "Upgrade: h2c", "Long: " + String(repeating: "a", count: 100_000),

@@ -40,3 +40,39 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, method: Get }
             exp_annotations: { summary: the p99 of Get on a is 248.5ms }
+  - interval: 1m
+    input_series:
+      # Two nodes report one problem.
+      - series: 'shardkv_problem{instance="a", kind="link_down", severity="warning", nodes="n1"}'
+        values: "1x20"
+      - series: 'shardkv_problem{instance="b", kind="link_down", severity="warning", nodes="n1"}'
+        values: "1x20"
+      - series: 'shardkv_problem{instance="a", kind="registry_fails", severity="critical", nodes="n1,n2"}'
+        values: "1x20"
+      - series: 'shardkv_problem{instance="a", kind="records_lost", severity="notice", nodes="n1"}'
+        values: "1x20"
+      - series: 'shardkv_certificate_expiry_timestamp_seconds{instance="a", source="ca.pem"}'
+        values: "86400x20"
+      - series: 'shardkv_certificate_expiry_timestamp_seconds{instance="a", source="n1.pem"}'
+        values: "8640000x20"
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: ShardKVNetwork
+        exp_alerts:
+          - exp_labels: { severity: warning, kind: link_down, nodes: n1 }
+            exp_annotations: { summary: the network of n1 fails (link_down) }
+      - eval_time: 2m
+        alertname: ShardKVCriticalProblem
+        exp_alerts:
+          - exp_labels: { severity: critical, kind: registry_fails, nodes: "n1,n2" }
+            exp_annotations: { summary: shardkv status names the problem registry_fails }
+      - eval_time: 20m
+        alertname: ShardKVProblem
+        exp_alerts:
+          - exp_labels: { severity: warning, kind: link_down, nodes: n1 }
+            exp_annotations: { summary: shardkv status names the problem link_down }
+      - eval_time: 2m
+        alertname: ShardKVCertificateExpires
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, source: ca.pem }
+            exp_annotations: { summary: a certificate of ca.pem on a expires within two weeks }

@@ -24,7 +24,19 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not serve all shards that the shard map gives it"
+          summary: "{{ $labels.instance }} wants no requests: it still copies its shards, or cannot serve"
+      # Every node reports the problems of the whole cluster, so these alarms leave out the instance.
+      - alert: ShardKVNetwork
+        expr: max by (job, kind, nodes) (shardkv_problem{kind=~"link_down|link_unstable|minority"})
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "the network of {{ $labels.nodes }} fails ({{ $labels.kind }})"
+      - alert: ShardKVCertificateExpires
+        expr: shardkv_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "a certificate of {{ $labels.source }} on {{ $labels.instance }} expires within two weeks"
       - alert: ShardKVMemoryNearlyFull
         expr: shardkv_memory_limited_bytes / (shardkv_memory_limit_bytes > 0) > 0.9
         for: 5m
@@ -71,9 +83,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the p99 of {{ $labels.method }} on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+      - alert: ShardKVCriticalProblem
+        expr: max by (job, kind, nodes) (shardkv_problem{severity="critical"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "shardkv status names the problem {{ $labels.kind }}"
       - alert: ShardKVProblem
-        expr: shardkv_problems > 0
+        expr: max by (job, kind, nodes) (shardkv_problem{severity="warning"})
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "shardkv status names {{ $value }} problems of {{ $labels.instance }}"
+          summary: "shardkv status names the problem {{ $labels.kind }}"

@@ -45,6 +45,9 @@ typedef struct Kv__GetShardContentsResponse Kv__GetShardContentsResponse;
 typedef struct Kv__GetShardContentsResponse__GetShardValue Kv__GetShardContentsResponse__GetShardValue;
 typedef struct Kv__GetStatusRequest Kv__GetStatusRequest;
 typedef struct Kv__GetStatusResponse Kv__GetStatusResponse;
+typedef struct Kv__ProblemReport Kv__ProblemReport;
+typedef struct Kv__PeerStatus Kv__PeerStatus;
+typedef struct Kv__LoadSample Kv__LoadSample;
 typedef struct Kv__ConnectionUsage Kv__ConnectionUsage;
 typedef struct Kv__ShardStatus Kv__ShardStatus;
 typedef struct Kv__Hello Kv__Hello;
@@ -853,10 +856,14 @@ struct  Kv__GetShardContentsResponse
 struct  Kv__GetStatusRequest
 {
   ProtobufCMessage base;
+  /*
+   * Ask for `load` too.
+   */
+  protobuf_c_boolean with_load;
 };
 #define KV__GET_STATUS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_request__descriptor) \
-     }
+    , 0 }
 
 
 struct  Kv__GetStatusResponse
@@ -890,21 +897,107 @@ struct  Kv__GetStatusResponse
    * Where the views are kept: a directory, or etcd's addresses.
    */
   char *registry;
-  /*
-   * What an operator should know of, in words, with the command that helps.
-   */
-  size_t n_problems;
-  char **problems;
   Kv__ConnectionUsage *connections;
   /*
-   * What has happened in the last day, and keeps nobody from anything now: records that were lost.
+   * The problems that this node knows by itself. Problems of other nodes and of the network follow from `peers`.
    */
-  size_t n_notices;
-  char **notices;
+  size_t n_problems;
+  Kv__ProblemReport **problems;
+  size_t n_peers;
+  Kv__PeerStatus **peers;
+  /*
+   * The last five minutes, the oldest sample first.
+   */
+  size_t n_load;
+  Kv__LoadSample **load;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL }
+
+
+/*
+ * Something that an operator should know of. docs/operations.md lists the kinds.
+ */
+struct  Kv__ProblemReport
+{
+  ProtobufCMessage base;
+  char *kind;
+  /*
+   * "critical", "warning" or "notice".
+   */
+  char *severity;
+  /*
+   * What the summary is about: "nodes", "shards", or "none" if it is a whole sentence.
+   */
+  char *subject;
+  size_t n_nodes;
+  char **nodes;
+  size_t n_shards;
+  int32_t *shards;
+  char *summary;
+  char *remedy;
+};
+#define KV__PROBLEM_REPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__problem_report__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
+ * What a node observes of another node. One node cannot tell whose fault a silence is.
+ */
+struct  Kv__PeerStatus
+{
+  ProtobufCMessage base;
+  char *node;
+  /*
+   * It has answered the last heartbeat.
+   */
+  protobuf_c_boolean reached;
+  /*
+   * Its own heartbeats arrive.
+   */
+  protobuf_c_boolean heard;
+  /*
+   * It has answered no heartbeat for two leases, or has ended.
+   */
+  protobuf_c_boolean lost;
+  /*
+   * In the last seconds it has fallen silent several times, or many of its answers were slow.
+   */
+  protobuf_c_boolean unstable;
+  /*
+   * The registry knows that its process has ended, or its machine refuses connections to its port.
+   */
+  protobuf_c_boolean ended;
+};
+#define KV__PEER_STATUS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__peer_status__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0 }
+
+
+/*
+ * The requests of clients to a node in a span of some seconds.
+ */
+struct  Kv__LoadSample
+{
+  ProtobufCMessage base;
+  /*
+   * How long ago the span ended.
+   */
+  uint32_t age_ms;
+  uint32_t duration_ms;
+  uint64_t requests;
+  /*
+   * The times of a sample of the requests; 0 = none was timed.
+   */
+  uint32_t median_microseconds;
+  uint32_t p99_microseconds;
+  uint64_t memory_bytes;
+};
+#define KV__LOAD_SAMPLE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__load_sample__descriptor) \
+    , 0, 0, 0, 0, 0, 0 }
 
 
 /*
@@ -1858,6 +1951,63 @@ Kv__GetStatusResponse *
 void   kv__get_status_response__free_unpacked
                      (Kv__GetStatusResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__ProblemReport methods */
+void   kv__problem_report__init
+                     (Kv__ProblemReport         *message);
+size_t kv__problem_report__get_packed_size
+                     (const Kv__ProblemReport   *message);
+size_t kv__problem_report__pack
+                     (const Kv__ProblemReport   *message,
+                      uint8_t             *out);
+size_t kv__problem_report__pack_to_buffer
+                     (const Kv__ProblemReport   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ProblemReport *
+       kv__problem_report__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__problem_report__free_unpacked
+                     (Kv__ProblemReport *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__PeerStatus methods */
+void   kv__peer_status__init
+                     (Kv__PeerStatus         *message);
+size_t kv__peer_status__get_packed_size
+                     (const Kv__PeerStatus   *message);
+size_t kv__peer_status__pack
+                     (const Kv__PeerStatus   *message,
+                      uint8_t             *out);
+size_t kv__peer_status__pack_to_buffer
+                     (const Kv__PeerStatus   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__PeerStatus *
+       kv__peer_status__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__peer_status__free_unpacked
+                     (Kv__PeerStatus *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__LoadSample methods */
+void   kv__load_sample__init
+                     (Kv__LoadSample         *message);
+size_t kv__load_sample__get_packed_size
+                     (const Kv__LoadSample   *message);
+size_t kv__load_sample__pack
+                     (const Kv__LoadSample   *message,
+                      uint8_t             *out);
+size_t kv__load_sample__pack_to_buffer
+                     (const Kv__LoadSample   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__LoadSample *
+       kv__load_sample__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__load_sample__free_unpacked
+                     (Kv__LoadSample *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__ConnectionUsage methods */
 void   kv__connection_usage__init
                      (Kv__ConnectionUsage         *message);
@@ -2368,6 +2518,15 @@ typedef void (*Kv__GetStatusRequest_Closure)
 typedef void (*Kv__GetStatusResponse_Closure)
                  (const Kv__GetStatusResponse *message,
                   void *closure_data);
+typedef void (*Kv__ProblemReport_Closure)
+                 (const Kv__ProblemReport *message,
+                  void *closure_data);
+typedef void (*Kv__PeerStatus_Closure)
+                 (const Kv__PeerStatus *message,
+                  void *closure_data);
+typedef void (*Kv__LoadSample_Closure)
+                 (const Kv__LoadSample *message,
+                  void *closure_data);
 typedef void (*Kv__ConnectionUsage_Closure)
                  (const Kv__ConnectionUsage *message,
                   void *closure_data);
@@ -2695,6 +2854,9 @@ extern const ProtobufCMessageDescriptor kv__get_shard_contents_response__descrip
 extern const ProtobufCMessageDescriptor kv__get_shard_contents_response__get_shard_value__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;
+extern const ProtobufCMessageDescriptor kv__peer_status__descriptor;
+extern const ProtobufCMessageDescriptor kv__load_sample__descriptor;
 extern const ProtobufCMessageDescriptor kv__connection_usage__descriptor;
 extern const ProtobufCMessageDescriptor kv__shard_status__descriptor;
 extern const ProtobufCMessageDescriptor kv__hello__descriptor;

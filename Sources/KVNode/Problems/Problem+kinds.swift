@@ -180,3 +180,263 @@ extension Problem {
         )
     }
 }
+
+// MARK: Nodes and the network
+
+extension Problem {
+    /// - Parameters:
+    ///   - shardCount: how many shards the map gives to the node.
+    ///   - hasEnded: its process is known to have ended. Otherwise only the network may fail.
+    package static func nodeDown(_ node: String, shardCount: Int, hasEnded: Bool) -> Problem {
+        let lack = "\(shardCount) shard\(shardCount == 1 ? " lacks" : "s lack") a replica"
+        let first = hasEnded ? "start it, or" : "check its machine and the network to it; if it is gone for good,"
+        let then =
+            shardCount > 0
+            ? "replace it: shardkv shardmap replace \(node) NEW --address HOST:PORT"
+            : "remove it: shardkv shardmap remove \(node)"
+        return Problem(
+            .nodeDown,
+            .warning,
+            nodes: [node],
+            "\(node) does not answer, and \(shardCount > 0 ? lack : "has no shard")",
+            remedy: "\(first) \(then)"
+        )
+    }
+
+    /// Most nodes are silent. They may be healthy, and serve all shards on the other side of a partition.
+    package static func minority(_ answering: [String], silent: [String]) -> Problem {
+        Problem(
+            .minority,
+            .critical,
+            nodes: answering + silent,
+            "only \(answering.listed) \(answering.verb("answers", "answer")), and \(answering.verb("does", "do")) "
+                + "not reach \(silent.listed) either; those are down, or the network is split",
+            remedy: "check the network, and run shardkv status on their machines before you act"
+        )
+    }
+
+    package static func hiddenFromCaller(_ node: String, witness: String) -> Problem {
+        Problem(
+            .hiddenFromCaller,
+            .warning,
+            nodes: [node],
+            "\(node) does not answer the request for its status, although \(witness) hears from it",
+            remedy: "check the network from here to \(node), and its load"
+        )
+    }
+
+    /// - Parameter message: names the node, and says what to do.
+    package static func callerRefused(by node: String, _ message: String) -> Problem {
+        Problem(.callerRefused, .warning, nodes: [node], message, remedy: "")
+    }
+
+    /// The links between one node and some others are down.
+    /// - Parameters:
+    ///   - unreached: the nodes that it does not reach.
+    ///   - unreaching: the nodes that do not reach it.
+    ///   - isToBlame: all its links fail, and there are several.
+    package static func linksDown(
+        of node: String,
+        others: [String],
+        unreached: [String],
+        unreaching: [String],
+        isToBlame: Bool
+    ) -> Problem {
+        let summary =
+            if unreaching.isEmpty {
+                "\(node) does not reach \(others.listed)"
+            } else if unreached.isEmpty {
+                others.count == 1
+                    ? "\(others[0]) does not reach \(node)" : "\(node) runs, but \(others.listed) do not reach it"
+            } else {
+                others.count == 1
+                    ? "\(node) and \(others[0]) do not reach each other" : "\(node) is cut off from \(others.listed)"
+            }
+        return Problem(
+            .linkDown,
+            .warning,
+            nodes: [node] + (isToBlame ? [] : others),
+            summary,
+            remedy: isToBlame ? "check the network and the firewall of \(node)" : "check the network between them"
+        )
+    }
+
+    /// - Parameter isToBlame: most of its links are unstable, and there are several.
+    package static func linksUnstable(of node: String, others: [String], isToBlame: Bool) -> Problem {
+        Problem(
+            .linkUnstable,
+            .warning,
+            nodes: [node] + (isToBlame ? [] : others),
+            "messages between \(node) and \(others.count == 1 ? others[0] : "the nodes \(others.listed)") "
+                + "are late or lost",
+            remedy: isToBlame
+                ? "check the network and the load of \(node)" : "check the network between them, and their load"
+        )
+    }
+
+    /// Another program answers at a node's address, or TLS fails.
+    package static func wrongPeer(at node: String, _ peer: String, _ reason: String, lacksAuthority: Bool) -> Problem {
+        Problem(
+            .wrongPeer,
+            .warning,
+            about: .nodes,
+            nodes: [node],
+            "cannot connect to \(peer): \(reason)\(lacksAuthority ? "; this node has no --tls-ca" : "")",
+            remedy: "check the address of \(peer), and the certificates and secrets of both"
+        )
+    }
+
+    package static func cannotServe(_ node: String) -> Problem {
+        Problem(
+            .cannotServe,
+            .critical,
+            about: .nodes,
+            nodes: [node],
+            "cannot serve, since the members of most shards are out of reach",
+            remedy: "send clients to the nodes that are ready, until those members are back"
+        )
+    }
+}
+
+// MARK: Shards, as all nodes together see them
+
+extension Problem {
+    package static func shardsOutOfReach(_ shards: [Int], nodes: [String], haveEnded: Bool) -> Problem {
+        Problem(
+            .shardsOutOfReach,
+            .critical,
+            about: .shards,
+            nodes: nodes,
+            shards: shards,
+            "out of reach, since \(nodes.listed) \(nodes.verb("does", "do")) not answer",
+            remedy: "start \(nodes.listed)\(haveEnded ? "" : ", or repair the network")"
+        )
+    }
+
+    /// - Parameter haveEnded: all nodes that do not answer are known to have ended. Otherwise one may serve the shards
+    ///   behind a partition, and `shardkv recover` would lose what they have.
+    package static func shardsAwaitAbsent(_ shards: [Int], nodes: [String], haveEnded: Bool) -> Problem {
+        Problem(
+            .shardsAwaitAbsent,
+            .critical,
+            about: .shards,
+            nodes: nodes,
+            shards: shards,
+            "waiting for \(nodes.listed), which may have writes that no other node has",
+            remedy: haveEnded
+                ? "start \(nodes.listed); only if the data of \(nodes[0]) is gone for good, continue without it: "
+                    + "shardkv recover --without \(nodes[0])"
+                : "a silent node may still run, so check its machine and the network; for a machine that is gone "
+                    + "for good, see \"When a node dies\" in docs/operations.md"
+        )
+    }
+
+    package static func oneCopyLeft(_ shards: [Int], on node: String) -> Problem {
+        Problem(
+            .oneCopyLeft,
+            .warning,
+            about: .shards,
+            nodes: [node],
+            shards: shards,
+            "one copy left, on \(node)",
+            remedy: "do not stop \(node) before shardkv status says ready"
+        )
+    }
+
+    package static func replicasDiffer(_ shards: [Int]) -> Problem {
+        Problem(
+            .replicasDiffer,
+            .critical,
+            about: .shards,
+            shards: shards,
+            "the replicas differ",
+            remedy: "look at shardkv contents \(shards[0]) --node NODE, and restart the node that is wrong; "
+                + "it copies the shard anew"
+        )
+    }
+}
+
+// MARK: Memory and files
+
+extension Problem {
+    static func memoryFull(at node: String, percent: Int, isFull: Bool) -> Problem {
+        Problem(
+            .memoryFull,
+            isFull ? .critical : .warning,
+            nodes: [node],
+            "the memory of \(node) is \(percent) % full, and at 100 % it refuses Sets",
+            remedy: "raise --max-memory, or add a node: shardkv shardmap add NEW --address HOST:PORT"
+        )
+    }
+
+    package static func mapRefused(at node: String, _ reason: String) -> Problem {
+        Problem(
+            .mapRefused,
+            .warning,
+            about: .nodes,
+            nodes: [node],
+            "the newest shard map is refused: \(reason)",
+            remedy: "correct it; shardkv shardmap check FILE lists its faults"
+        )
+    }
+
+    /// - Parameter files: such as `tokens`.
+    package static func fileRefused(at node: String, files: String, _ reason: String) -> Problem {
+        Problem(
+            .fileRefused,
+            .warning,
+            about: .nodes,
+            nodes: [node],
+            "the changed \(files) are refused, the last good ones stay: \(reason)",
+            remedy: "correct them before the next start"
+        )
+    }
+}
+
+// MARK: Certificates
+
+extension Problem {
+    package static func certificateRefused(at node: String, _ reason: String) -> Problem {
+        Problem(.certificateRefused, .critical, about: .nodes, nodes: [node], reason, remedy: "replace the certificate")
+    }
+
+    package static func certificateLacksHost(at node: String, _ host: String) -> Problem {
+        Problem(
+            .certificateRefused,
+            .critical,
+            about: .nodes,
+            nodes: [node],
+            "clients refuse the certificate: it is not for \(host)",
+            remedy: "make one that names this address"
+        )
+    }
+
+    /// - Parameters:
+    ///   - source: the file's path, or the server that showed the certificate.
+    ///   - isSpare: it is one of several CAs in its file, and this node's own certificate does not need it.
+    package static func certificateExpires(
+        at node: String,
+        subject: String,
+        source: String,
+        secondsLeft: Int,
+        isSpare: Bool
+    ) -> Problem {
+        let days = secondsLeft / 86_400
+        let when =
+            secondsLeft <= 0
+            ? "has expired" : days == 0 ? "expires within a day" : "expires in \(days) day\(days == 1 ? "" : "s")"
+        return Problem(
+            .certificateExpires,
+            secondsLeft > 0 ? .warning : isSpare ? .notice : .critical,
+            about: .nodes,
+            nodes: [node],
+            "the certificate \"\(subject)\" of \(source) \(when)",
+            remedy: isSpare ? "renew it, or remove it if nothing needs it" : "renew it"
+        )
+    }
+}
+
+extension [String] {
+    /// The form of a verb whose subject these names are.
+    fileprivate func verb(_ singular: String, _ plural: String) -> String { count == 1 ? singular : plural }
+}

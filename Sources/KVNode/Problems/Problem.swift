@@ -61,6 +61,9 @@ package struct Problem: Sendable, Hashable {
 
     /// The whole line: subject, summary and remedy.
     package var text: String { remedy.isEmpty ? statement : "\(statement): \(remedy)" }
+
+    /// The text as a list of problems shows it.
+    package var line: String { (severity == .notice ? "note: " : "! ") + text }
 }
 
 extension Sequence<Problem> {

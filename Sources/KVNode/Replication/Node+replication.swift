@@ -122,5 +122,5 @@ extension Node {
     }
 
     /// R13: below its memory limit, with something to spare for what is under way.
-    private var hasRoom: Bool { pool.limitBytes == 0 || pool.allocatedBytes < pool.limitBytes - pool.limitBytes / 64 }
+    var hasRoom: Bool { pool.limitBytes == 0 || pool.allocatedBytes < pool.limitBytes - pool.limitBytes / 64 }
 }

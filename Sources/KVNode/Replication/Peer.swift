@@ -39,6 +39,7 @@ struct Peer: Sendable {
     /// Its state at the last tick.
     var isSilent = false
     var isReported = false
+    var link = LinkQuality()
 
     init(name: String, now: MonotonicTime) {
         self.name = name

@@ -46,6 +46,7 @@ extension ReplicationCoordinator {
         peers[index].isAsked = false
         switch result {
         case .failure(let error):
+            noteLink(index, sentAt: sentAt, failure: error)
             // After a timeout it asks again at once: the node may have stood still for a moment.
             peers[index].askAt = sentAt + times.heartbeat / 2
             // The connection broke: perhaps the process has ended, which the system knows at once.
@@ -53,6 +54,7 @@ extension ReplicationCoordinator {
                 actions.append(.findEnded([peers[index].process]))
             }
         case .success(let response):
+            noteLink(index, sentAt: sentAt, failure: nil)
             let isNew = peers[index].process != response.process
             heard(of: index, process: response.process)
             if peers[index].contactAt == .zero { markAll() }
@@ -158,6 +160,7 @@ extension ReplicationCoordinator {
         guard process != peers[index].process else { return }
         peers[index].process = process
         peers[index].knownChange = 0
+        peers[index].link.forgetFaults()
         peers[index].stuckUntil = .zero
         markShards(of: peers[index].name)
     }
@@ -167,6 +170,7 @@ extension ReplicationCoordinator {
         guard now >= awakeAt + times.silence else { return }
         let index = peer(name)
         peers[index].stuckUntil = now + 2 * times.lease
+        peers[index].link.noteOutage(now: now)
         markShards(of: name)
     }
 

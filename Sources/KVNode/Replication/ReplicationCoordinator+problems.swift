@@ -74,16 +74,3 @@ extension ReplicationCoordinator {
         return groups.map { .clockDiffers($0, limitSeconds: Self.clockMilliseconds / 1000) }
     }
 }
-
-/// Problems that a node and a client name in the same words.
-package enum ClusterProblem {
-    package static func waiting(_ node: String, for others: [String]) -> String {
-        "\(node) waits for \(others.listed): check the network between them"
-    }
-
-    /// - Parameter shards: how many the map gives to the node.
-    package static func silent(_ node: String, shards: Int) -> String {
-        "\(node) does not answer, and \(shards) shard\(shards == 1 ? " lacks" : "s lack") a replica: "
-            + "start it, or replace it: shardkv shardmap replace \(node) NEW --address HOST:PORT"
-    }
-}

@@ -1,11 +1,5 @@
 internal import COpenSSL
 
-#if canImport(Glibc)
-    internal import Glibc
-#else
-    internal import Darwin
-#endif
-
 /// The PEM files behind one side's TLS.
 package struct TLSFiles: Sendable, Hashable {
     /// This side's certificate, and behind it those between it and its authority's. Nil = it has none, which only a
@@ -44,12 +38,15 @@ package final class TLSContext: Sendable {
     static let maxChainBytes = 16 << 10
 
     package let role: Role
+    /// This side's certificate, its chain, and the CAs.
+    package let certificates: [Certificate]
     private let reference: Reference
     var pointer: OpaquePointer { reference.pointer }
 
     /// Reads the files.
     package init(_ files: TLSFiles, role: Role) throws(TLSError) {
         self.role = role
+        certificates = Certificate.all(in: files)
         ERR_clear_error()
         guard let context = SSL_CTX_new(role == .client ? TLS_client_method() : TLS_server_method()) else {
             throw TLSError("no TLS: \(TLSError.takeReason().text)")
@@ -90,6 +87,8 @@ package final class TLSContext: Sendable {
         }
         if let authorities = files.authorities {
             try check(SSL_CTX_load_verify_file(pointer, authorities), "the authorities \(authorities)")
+            // The file may hold an issuing CA without its root, which would admit all other CAs below that root.
+            X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(pointer), UInt(X509_V_FLAG_PARTIAL_CHAIN))
         }
         switch role {
         case .client:
@@ -110,21 +109,10 @@ package final class TLSContext: Sendable {
         if result != 1 { throw TLSError("\(what) cannot be used: \(TLSError.takeReason().text)") }
     }
 
-    /// A trusted certificate then counts even without its issuer's.
-    func trustLeaves() { X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(pointer), UInt(X509_V_FLAG_PARTIAL_CHAIN)) }
-
     /// Whether this side's certificate is for a DNS name or an IP address.
     package func isFor(_ host: String) -> Bool {
         guard let certificate = SSL_CTX_get0_certificate(pointer) else { return false }
         defer { ERR_clear_error() }
         return X509_check_ip_asc(certificate, host, 0) == 1 || X509_check_host(certificate, host, 0, 0, nil) == 1
-    }
-
-    /// The last second of this side's certificate, since 1970; nil = it has none.
-    package var expiresAtSeconds: Int? {
-        guard let certificate = SSL_CTX_get0_certificate(pointer) else { return nil }
-        var time = tm()
-        guard ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &time) == 1 else { return nil }
-        return timegm(&time)
     }
 }

@@ -98,7 +98,6 @@ package final class TLSCredentials: Sendable {
             var trusted = files
             trusted.authorities = files.authorities ?? files.certificate
             let trusting = try TLSContext(trusted, role: .client)
-            if files.authorities == nil { trusting.trustLeaves() }
             var server = TLSSession(try TLSContext(files, role: .server(needsCertificate: true)))
             var client = TLSSession(trusting, expectedName: node)
             let (request, answer) = (CipherBuffer(), CipherBuffer())

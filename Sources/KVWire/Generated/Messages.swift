@@ -1566,16 +1566,21 @@ package struct ShardValue: GeneratedMessage, Hashable {
 }
 
 package struct GetStatusRequest: GeneratedMessage, Hashable {
+    /// Ask for `load` too.
+    package var withLoad: Bool
 
     package init(
+        withLoad: Bool = false
     ) {
+        self.withLoad = withLoad
     }
 
     package init(_ message: Kv__GetStatusRequest) {
+        self.withLoad = message.with_load != 0
     }
 
     package var maxEncodedBytes: Int {
-        1
+        3
     }
 
     @inline(__always)
@@ -1589,7 +1594,9 @@ package struct GetStatusRequest: GeneratedMessage, Hashable {
 
     @inline(__always)
     func cMessage(in arena: inout Arena) -> Kv__GetStatusRequest {
-        Self.blank
+        var message = Self.blank
+        message.with_load = self.withLoad ? 1 : 0
+        return message
     }
 }
 
@@ -1611,11 +1618,12 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var cluster: String
     /// Where the views are kept: a directory, or etcd's addresses.
     package var registry: String
-    /// What an operator should know of, in words, with the command that helps.
-    package var problems: [String]
     package var connections: ConnectionUsage?
-    /// What has happened in the last day, and keeps nobody from anything now: records that were lost.
-    package var notices: [String]
+    /// The problems that this node knows by itself. Problems of other nodes and of the network follow from `peers`.
+    package var problems: [ProblemReport]
+    package var peers: [PeerStatus]
+    /// The last five minutes, the oldest sample first.
+    package var load: [LoadSample]
 
     package init(
         node: String = "",
@@ -1630,9 +1638,10 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         isDraining: Bool = false,
         cluster: String = "",
         registry: String = "",
-        problems: [String] = [],
         connections: ConnectionUsage? = nil,
-        notices: [String] = []
+        problems: [ProblemReport] = [],
+        peers: [PeerStatus] = [],
+        load: [LoadSample] = []
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -1646,9 +1655,10 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.isDraining = isDraining
         self.cluster = cluster
         self.registry = registry
-        self.problems = problems
         self.connections = connections
-        self.notices = notices
+        self.problems = problems
+        self.peers = peers
+        self.load = load
     }
 
     package init(_ message: Kv__GetStatusResponse) {
@@ -1664,13 +1674,14 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.isDraining = message.draining != 0
         self.cluster = String(cString: message.cluster!)
         self.registry = String(cString: message.registry!)
-        self.problems = UnsafeBufferPointer(start: message.problems, count: message.n_problems).map { String(cString: $0!) }
         self.connections = message.connections == nil ? nil : ConnectionUsage(message.connections!.pointee)
-        self.notices = UnsafeBufferPointer(start: message.notices, count: message.n_notices).map { String(cString: $0!) }
+        self.problems = UnsafeBufferPointer(start: message.problems, count: message.n_problems).map { ProblemReport($0!.pointee) }
+        self.peers = UnsafeBufferPointer(start: message.peers, count: message.n_peers).map { PeerStatus($0!.pointee) }
+        self.load = UnsafeBufferPointer(start: message.load, count: message.n_load).map { LoadSample($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 118
+        var count = 125
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -1678,11 +1689,13 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         count += self.mapError.utf8.count
         count += self.cluster.utf8.count
         count += self.registry.utf8.count
-        count += 7 * self.problems.count
-        for element in self.problems { count += element.utf8.count }
         count += self.connections?.maxEncodedBytes ?? 0
-        count += 7 * self.notices.count
-        for element in self.notices { count += element.utf8.count }
+        count += 7 * self.problems.count
+        for element in self.problems { count += element.maxEncodedBytes }
+        count += 7 * self.peers.count
+        for element in self.peers { count += element.maxEncodedBytes }
+        count += 7 * self.load.count
+        for element in self.load { count += element.maxEncodedBytes }
         return count
     }
 
@@ -1711,11 +1724,220 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.draining = self.isDraining ? 1 : 0
         message.cluster = arena.text(self.cluster)
         message.registry = arena.text(self.registry)
-        message.n_problems = self.problems.count
-        message.problems = arena.list(self.problems) { element, arena in arena.text(element) }
         message.connections = self.connections?.stored(in: &arena)
-        message.n_notices = self.notices.count
-        message.notices = arena.list(self.notices) { element, arena in arena.text(element) }
+        message.n_problems = self.problems.count
+        message.problems = arena.list(self.problems) { element, arena in element.stored(in: &arena) }
+        message.n_peers = self.peers.count
+        message.peers = arena.list(self.peers) { element, arena in element.stored(in: &arena) }
+        message.n_load = self.load.count
+        message.load = arena.list(self.load) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+/// Something that an operator should know of. docs/operations.md lists the kinds.
+package struct ProblemReport: GeneratedMessage, Hashable {
+    package var kind: String
+    /// "critical", "warning" or "notice".
+    package var severity: String
+    /// What the summary is about: "nodes", "shards", or "none" if it is a whole sentence.
+    package var subject: String
+    package var nodes: [String]
+    package var shards: [Int]
+    package var summary: String
+    package var remedy: String
+
+    package init(
+        kind: String = "",
+        severity: String = "",
+        subject: String = "",
+        nodes: [String] = [],
+        shards: [Int] = [],
+        summary: String = "",
+        remedy: String = ""
+    ) {
+        self.kind = kind
+        self.severity = severity
+        self.subject = subject
+        self.nodes = nodes
+        self.shards = shards
+        self.summary = summary
+        self.remedy = remedy
+    }
+
+    package init(_ message: Kv__ProblemReport) {
+        self.kind = String(cString: message.kind!)
+        self.severity = String(cString: message.severity!)
+        self.subject = String(cString: message.subject!)
+        self.nodes = UnsafeBufferPointer(start: message.nodes, count: message.n_nodes).map { String(cString: $0!) }
+        self.shards = UnsafeBufferPointer(start: message.shards, count: message.n_shards).map { Int(clamping: $0) }
+        self.summary = String(cString: message.summary!)
+        self.remedy = String(cString: message.remedy!)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 49
+        count += self.kind.utf8.count
+        count += self.severity.utf8.count
+        count += self.subject.utf8.count
+        count += 7 * self.nodes.count
+        for element in self.nodes { count += element.utf8.count }
+        count += 12 * self.shards.count
+        count += self.summary.utf8.count
+        count += self.remedy.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__ProblemReport {
+        var message = Kv__ProblemReport()
+        kv__problem_report__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ProblemReport {
+        var message = Self.blank
+        message.kind = arena.text(self.kind)
+        message.severity = arena.text(self.severity)
+        message.subject = arena.text(self.subject)
+        message.n_nodes = self.nodes.count
+        message.nodes = arena.list(self.nodes) { element, arena in arena.text(element) }
+        message.n_shards = self.shards.count
+        message.shards = arena.list(self.shards) { element, arena in Int32(clamping: element) }
+        message.summary = arena.text(self.summary)
+        message.remedy = arena.text(self.remedy)
+        return message
+    }
+}
+
+/// What a node observes of another node. One node cannot tell whose fault a silence is.
+package struct PeerStatus: GeneratedMessage, Hashable {
+    package var node: String
+    /// It has answered the last heartbeat.
+    package var isReached: Bool
+    /// Its own heartbeats arrive.
+    package var isHeard: Bool
+    /// It has answered no heartbeat for two leases, or has ended.
+    package var isLost: Bool
+    /// In the last seconds it has fallen silent several times, or many of its answers were slow.
+    package var isUnstable: Bool
+    /// The registry knows that its process has ended, or its machine refuses connections to its port.
+    package var hasEnded: Bool
+
+    package init(
+        node: String = "",
+        isReached: Bool = false,
+        isHeard: Bool = false,
+        isLost: Bool = false,
+        isUnstable: Bool = false,
+        hasEnded: Bool = false
+    ) {
+        self.node = node
+        self.isReached = isReached
+        self.isHeard = isHeard
+        self.isLost = isLost
+        self.isUnstable = isUnstable
+        self.hasEnded = hasEnded
+    }
+
+    package init(_ message: Kv__PeerStatus) {
+        self.node = String(cString: message.node!)
+        self.isReached = message.reached != 0
+        self.isHeard = message.heard != 0
+        self.isLost = message.lost != 0
+        self.isUnstable = message.unstable != 0
+        self.hasEnded = message.ended != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 22
+        count += self.node.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__PeerStatus {
+        var message = Kv__PeerStatus()
+        kv__peer_status__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__PeerStatus {
+        var message = Self.blank
+        message.node = arena.text(self.node)
+        message.reached = self.isReached ? 1 : 0
+        message.heard = self.isHeard ? 1 : 0
+        message.lost = self.isLost ? 1 : 0
+        message.unstable = self.isUnstable ? 1 : 0
+        message.ended = self.hasEnded ? 1 : 0
+        return message
+    }
+}
+
+/// The requests of clients to a node in a span of some seconds.
+package struct LoadSample: GeneratedMessage, Hashable {
+    /// How long ago the span ended.
+    package var ageMilliseconds: Int
+    package var durationMilliseconds: Int
+    package var requests: UInt64
+    /// The times of a sample of the requests; 0 = none was timed.
+    package var medianMicroseconds: Int
+    package var p99Microseconds: Int
+    package var memoryBytes: UInt64
+
+    package init(
+        ageMilliseconds: Int = 0,
+        durationMilliseconds: Int = 0,
+        requests: UInt64 = 0,
+        medianMicroseconds: Int = 0,
+        p99Microseconds: Int = 0,
+        memoryBytes: UInt64 = 0
+    ) {
+        self.ageMilliseconds = ageMilliseconds
+        self.durationMilliseconds = durationMilliseconds
+        self.requests = requests
+        self.medianMicroseconds = medianMicroseconds
+        self.p99Microseconds = p99Microseconds
+        self.memoryBytes = memoryBytes
+    }
+
+    package init(_ message: Kv__LoadSample) {
+        self.ageMilliseconds = Int(clamping: message.age_ms)
+        self.durationMilliseconds = Int(clamping: message.duration_ms)
+        self.requests = message.requests
+        self.medianMicroseconds = Int(clamping: message.median_microseconds)
+        self.p99Microseconds = Int(clamping: message.p99_microseconds)
+        self.memoryBytes = message.memory_bytes
+    }
+
+    package var maxEncodedBytes: Int {
+        48
+    }
+
+    @inline(__always)
+    static var blank: Kv__LoadSample {
+        var message = Kv__LoadSample()
+        kv__load_sample__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__LoadSample {
+        var message = Self.blank
+        message.age_ms = UInt32(clamping: self.ageMilliseconds)
+        message.duration_ms = UInt32(clamping: self.durationMilliseconds)
+        message.requests = self.requests
+        message.median_microseconds = UInt32(clamping: self.medianMicroseconds)
+        message.p99_microseconds = UInt32(clamping: self.p99Microseconds)
+        message.memory_bytes = self.memoryBytes
         return message
     }
 }

@@ -1,6 +1,7 @@
 import KVSharding
 import KVWire
 import ShardKV
+import ShardKVServer
 
 extension ClusterStatus {
     /// Asks nodes for their status, all at once.
@@ -11,7 +12,17 @@ extension ClusterStatus {
         nodes: [String]? = nil,
         timeout: Duration
     ) async -> ClusterStatus {
-        let names = nodes ?? map.nodeNames
+        var status = ClusterStatus(map: map, nodes: await answers(of: nodes ?? map.nodeNames, client, map, timeout))
+        if status.isContradictory {
+            try? await Task.sleep(for: .milliseconds(noticeMilliseconds))
+            status.update(await answers(of: status.nodes.filter { !$0.isSilent }.map(\.name), client, map, timeout))
+        }
+        return status
+    }
+
+    private static func answers(of names: [String], _ client: ShardKVClient, _ map: ShardMap, _ timeout: Duration) async
+        -> [Node]
+    {
         let answers = await withTaskGroup { group in
             for name in names {
                 let address = map.nodes[name]?.description ?? "?"
@@ -24,7 +35,7 @@ extension ClusterStatus {
                         return Node(
                             name: name,
                             address: address,
-                            answer: .failure(CommandFailure("\(error.code): \(message)")),
+                            answer: .failure(Failure("\(error.code): \(message)")),
                             isRefusal: error.code == .unauthenticated || error.code == .permissionDenied
                                 || error.replicaFailures.first?.isWrongPeer == true
                         )
@@ -33,6 +44,6 @@ extension ClusterStatus {
             }
             return await group.reduce(into: [:]) { $0[$1.name] = $1 }
         }
-        return ClusterStatus(map: map, nodes: names.map { answers[$0]! })
+        return names.map { answers[$0]! }
     }
 }

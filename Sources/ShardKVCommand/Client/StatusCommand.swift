@@ -1,13 +1,14 @@
 import ArgumentParser
 import KVSharding
 import ShardKV
+import ShardKVServer
 
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "status",
         abstract: "Show what is wrong with the cluster, and what each node holds and does.",
         discussion: """
-            Prints the problems, the worst first, each with the command that helps; or `ready`, if all nodes serve \
+            Prints the problems, causes first, each with its remedy; or `ready`, if all nodes serve \
             all their shards and nothing is wrong. Then it prints one line for each node: shards, keys, memory, the \
             epoch of its shard map, and the shards that move. Exit code 0 if every node answers, otherwise 2.
 

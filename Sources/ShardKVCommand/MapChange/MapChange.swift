@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVNode
 import KVSharding
 import KVWire
 import ShardKV
@@ -81,7 +82,7 @@ struct MapChange: ParsableArguments {
             if now >= deadline || Task.isCancelled {
                 throw CommandFailure("not ready after --wait-ready: \(obstacles.joined(separator: "; "))")
             }
-            let faults = status.faults + status.problems.filter { $0.contains("shardkv recover") }
+            let faults = status.faults + status.problems.filter { $0.kind == .shardsAwaitAbsent }.map(\.text)
             if faults != seen.faults { seen = (faults, now) }
             // Servers and this client take a moment to follow a new map.
             if faults != told && now >= seen.since + .seconds(1) {

@@ -1,5 +1,6 @@
 import KVSharding
 import KVWire
+import ShardKVServer
 
 /// The copies of shards that a new map brings to other nodes.
 struct MapTransfer {

@@ -1,3 +1,5 @@
+import ShardKVServer
+
 extension Double {
     /// With so many decimals, rounded half away from zero: `99.5.fixed(decimals: 2)` is `99.50`. For finite numbers
     /// below 10^12.
@@ -9,4 +11,8 @@ extension Double {
         let zeros = String(repeating: "0", count: decimals - fraction.count)
         return (self < 0 && scaled > 0 ? "-" : "") + "\(scaled / scale).\(zeros)\(fraction)"
     }
+}
+
+extension JSON {
+    static func number(_ number: Double) -> JSON { .decimal(number.fixed(decimals: 6)) }
 }

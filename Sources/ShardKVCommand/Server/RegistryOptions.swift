@@ -1,8 +1,8 @@
 import ArgumentParser
 import KVRegistry
 import KVSecurity
-import KVConnections
 import NIOCore
+import ShardKVServer
 
 /// Where the registry is, and how to reach it safely.
 struct RegistryOptions: ParsableArguments {
@@ -34,17 +34,20 @@ struct RegistryOptions: ParsableArguments {
     }
 
     /// Nil = `--registry` is not given.
-    func open() throws(RegistryError) -> (any Registry)? {
-        guard let etcdCa else { return try location.map(openRegistry) }
-        guard let location else { throw RegistryError(.unusable, "--etcd-ca needs --registry etcd://HOST:PORT") }
-        let files = TLSFiles(certificate: etcdCertificate, key: etcdKey, authorities: etcdCa)
-        let credentials: TLSCredentials
-        do { credentials = try TLSCredentials(files, role: .client) } catch {
+    func open() throws(RegistryError) -> (any Registry)? { try open(try security()) }
+
+    func open(_ security: EtcdSecurity?) throws(RegistryError) -> (any Registry)? {
+        guard let security, let location else { return try location.map(openRegistry) }
+        return EtcdRegistry(try EtcdAddress(location)) { security.makeHandler(host: $0) }
+    }
+
+    /// Nil = etcd is reached without TLS.
+    func security() throws(RegistryError) -> EtcdSecurity? {
+        guard let etcdCa else { return nil }
+        if location == nil { throw RegistryError(.unusable, "--etcd-ca needs --registry etcd://HOST:PORT") }
+        do { return try EtcdSecurity(TLSFiles(certificate: etcdCertificate, key: etcdKey, authorities: etcdCa)) } catch
+        {
             throw RegistryError(.unusable, "no TLS with etcd: \(error)")
-        }
-        return EtcdRegistry(try EtcdAddress(location)) { host in
-            _ = credentials.refresh()
-            return TLSClientHandler(credentials.context, expectedName: host)
         }
     }
 }

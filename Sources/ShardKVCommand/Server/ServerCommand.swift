@@ -212,7 +212,10 @@ extension ServerCommand {
             version: RootCommand.Version.current,
             security: try security.load(node: node)
         )
-        server.openRegistry = { [registry] () throws(RegistryError) in try registry.open() }
+        let etcdSecurity: EtcdSecurity?
+        do { etcdSecurity = try registry.security() } catch { throw CommandFailure(error.message) }
+        server.etcdSecurity = etcdSecurity
+        server.openRegistry = { [registry] () throws(RegistryError) in try registry.open(etcdSecurity) }
         server.grpcListen = grpcListen
         server.fileSecret = try secret.read()
         server.loops = ServerConfiguration(listeners: [], threadCount: threads, limits: limits)

@@ -2,6 +2,7 @@ import ArgumentParser
 import Glibc
 import KVSharding
 import ShardKV
+import ShardKVServer
 
 struct StressCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,4 +1,5 @@
 import Histogram
+import ShardKVServer
 
 /// The latencies and successes of one kind of request.
 struct OperationResult {

@@ -6,6 +6,11 @@ final class AdminHandler: ChannelInboundHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
 
+    /// The page loads nothing but `/status.json`, and no other site can frame it.
+    private static let contentPolicy =
+        "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; img-src data:; "
+        + "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+
     private let admin: AdminServer
     private var request: HTTPRequestHead?
     /// Requests that were pipelined behind the first are ignored.
@@ -44,8 +49,9 @@ final class AdminHandler: ChannelInboundHandler {
     private func write(_ response: AdminServer.Response, to request: HTTPRequestHead, _ context: ChannelHandlerContext)
     {
         let headers: HTTPHeaders = [
-            "Content-Type": "text/plain; version=0.0.4; charset=utf-8", "Content-Length": "\(response.body.utf8.count)",
-            "Connection": "close",
+            "Content-Type": response.contentType, "Content-Length": "\(response.body.utf8.count)",
+            "Connection": "close", "Cache-Control": "no-store", "X-Content-Type-Options": "nosniff",
+            "Content-Security-Policy": Self.contentPolicy,
         ]
         let head = HTTPResponseHead(version: .http1_1, status: response.status, headers: headers)
         context.write(wrapOutboundOut(.head(head)), promise: nil)

@@ -1,19 +1,33 @@
 import Dispatch
 import Glibc
+import KVNode
 package import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import Synchronization
 
-/// Reports the node's state over HTTP: `/healthz`, `/readyz` and `/metrics`. Changes nothing.
+/// Reports over HTTP: `/healthz`, `/readyz`, `/metrics`, and the page at `/` with its `/status.json`. Changes nothing.
 ///
 /// It answers from before the node reads its disk until the process ends.
 package final class AdminServer: Sendable {
     struct Response: Sendable {
         var status: HTTPResponseStatus
         var body: String
+        var contentType = "text/plain; version=0.0.4; charset=utf-8"
     }
+
+    /// What the answers are made of. Both functions may take long.
+    struct Source: Sendable {
+        var reading: @Sendable () -> NodeReading
+        var cluster: @Sendable () -> ClusterStatus?
+    }
+
+    private static let page = Response(
+        status: .ok,
+        body: String(decoding: PackageResources.page_html, as: UTF8.self),
+        contentType: "text/html; charset=utf-8"
+    )
 
     /// The time limit for a request and its answer. After it, the connection is closed.
     private static let connectionTime = TimeAmount.seconds(10)
@@ -24,12 +38,15 @@ package final class AdminServer: Sendable {
     /// A thread of its own: the connections to other nodes must not wait for this port.
     private static let eventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
-    /// Reading the node takes long. A flood of such requests must not delay `/healthz`, or a supervisor ends the node.
-    private let reader = DispatchQueue(label: "admin")
+    /// By path. A flood of requests must not delay `/healthz`, or a supervisor ends the node. And `/readyz` must not
+    /// wait for other nodes, as the other two do.
+    private let readers = Dictionary(
+        uniqueKeysWithValues: ["/readyz", "/metrics", "/status.json"].map { ($0, DispatchQueue(label: "admin")) }
+    )
     /// By path: the requests that share the next reading.
     private let waiting = Mutex<[String: [@Sendable (Response) -> Void]]>([:])
     private let channels = Mutex<[any Channel]>([])
-    private let read = Mutex<(@Sendable () -> NodeReading)?>(nil)
+    private let source = Mutex<Source?>(nil)
 
     /// Binds the address and answers from then on.
     package static func start(at address: ListenAddress, logger: Logger) async throws(StartFailure) -> AdminServer {
@@ -49,7 +66,7 @@ package final class AdminServer: Sendable {
                 }
                 .bind(host: address.host, port: Int(address.port)).get()
             let port = channel.localAddress?.port ?? Int(address.port)
-            logger.info("health and metrics at http://\(address.host):\(port)")
+            logger.info("page, health and metrics at http://\(address.host):\(port)")
             return admin
         } catch {
             let reason = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
@@ -66,15 +83,20 @@ package final class AdminServer: Sendable {
     }
 
     /// From now on, the answers describe this node.
-    package func show(_ server: NodeServer) { show { server.reading } }
+    package func show(_ server: NodeServer) {
+        let survey = server.makeSurvey()
+        show(Source(reading: { server.reading }, cluster: { survey.status }))
+    }
 
-    func show(_ read: @escaping @Sendable () -> NodeReading) { self.read.withLock { $0 = read } }
+    func show(_ source: Source) { self.source.withLock { $0 = source } }
 
     /// - Parameter completion: is called once, on any thread.
     func respond(to path: String, _ completion: @escaping @Sendable (Response) -> Void) {
         if path == "/healthz" { return completion(Response(status: .ok, body: "ok\n")) }
-        guard ["/readyz", "/metrics"].contains(path) else {
-            return completion(Response(status: .notFound, body: "there are /healthz, /readyz and /metrics\n"))
+        if path == "/" { return completion(Self.page) }
+        guard let reader = readers[path] else {
+            let body = "there are /, /status.json, /healthz, /readyz and /metrics\n"
+            return completion(Response(status: .notFound, body: body))
         }
         let isFirst = waiting.withLock { waiting in
             waiting[path, default: []].append(completion)
@@ -89,13 +111,19 @@ package final class AdminServer: Sendable {
     }
 
     private func reading(for path: String) -> Response {
-        guard let reading = read.withLock({ $0 })?() else {
-            return Response(status: .serviceUnavailable, body: "the node is starting\n")
+        let starting = Response(status: .serviceUnavailable, body: "the node is starting\n")
+        guard let source = source.withLock({ $0 }) else { return starting }
+        switch path {
+        case "/readyz":
+            let reading = source.reading()
+            return Response(status: reading.readiness.isReady ? .ok : .serviceUnavailable, body: reading.readinessText)
+        case "/metrics":
+            let problems = source.cluster()?.problems
+            let reading = source.reading()
+            return Response(status: .ok, body: reading.metrics(problems: problems ?? reading.ownProblems))
+        default:
+            guard let cluster = source.cluster() else { return starting }
+            return Response(status: .ok, body: "\(cluster.json)\n", contentType: "application/json")
         }
-        if path == "/metrics" { return Response(status: .ok, body: reading.metrics) }
-        let obstacles = reading.obstacles
-        return obstacles.isEmpty
-            ? Response(status: .ok, body: "ready\n")
-            : Response(status: .serviceUnavailable, body: obstacles.map { "\($0)\n" }.joined())
     }
 }

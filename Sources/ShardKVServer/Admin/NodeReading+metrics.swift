@@ -1,5 +1,7 @@
 import KVDiskLog
 import KVNode
+import KVSecurity
+import KVSharding
 import KVWire
 
 extension NodeReading {
@@ -8,12 +10,14 @@ extension NodeReading {
     ]
 
     /// The node's numbers in Prometheus' text format.
-    var metrics: String {
+    /// - Parameter problems: of the whole cluster.
+    func metrics(problems: [Problem]) -> String {
         var text = MetricsText()
         text.add("shardkv_build_info", "The server's version.", by: "version", [(status.serverVersion, 1)])
         text.add("shardkv_uptime_seconds", "Time since the start.", Double(status.uptimeMilliseconds) / 1000)
-        text.add("shardkv_ready", "1 = /readyz answers 200.", obstacles.isEmpty ? 1 : 0)
-        text.add("shardkv_problems", "Problems that shardkv status names for this node.", Double(status.problems.count))
+        text.add("shardkv_ready", "1 = /readyz answers 200.", readiness.isReady ? 1 : 0)
+        Self.add(problems, to: &text)
+        addCertificates(to: &text)
         text.add("shardkv_connections", "Open connections of clients and nodes.", Double(connectionCount))
         text.add(
             "shardkv_dropped_log_lines_total",
@@ -29,6 +33,35 @@ extension NodeReading {
         addReplication(to: &text)
         if let log { Self.add(log, to: &text) }
         return text.text
+    }
+
+    private static func add(_ problems: [Problem], to text: inout MetricsText) {
+        let count = problems.count { $0.severity != .notice }
+        text.add(
+            "shardkv_problems",
+            "Problems of the cluster that shardkv status names, without notices.",
+            Double(count)
+        )
+        text.describe("shardkv_problem", "Problems of the cluster, by the nodes to look at.", .gauge)
+        let groups = Dictionary(grouping: problems) {
+            [$0.kind.rawValue, $0.severity.rawValue, $0.nodes.sorted(by: NaturalOrder.precedes).joined(separator: ",")]
+        }
+        for (values, group) in groups.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+            let labels = zip(["kind", "severity", "nodes"], values).map { (name: $0, value: $1) }
+            text.sample("shardkv_problem", labels, value: Double(group.count))
+        }
+    }
+
+    private func addCertificates(to text: inout MetricsText) {
+        let needed = certificates.filter { !$0.isSpare }
+        if needed.isEmpty { return }
+        let firstEnds = Dictionary(needed.map { ($0.source, $0.expiresAtSeconds) }, uniquingKeysWith: min)
+        text.add(
+            "shardkv_certificate_expiry_timestamp_seconds",
+            "When the first certificate of a file, or of a member of etcd, expires.",
+            by: "source",
+            firstEnds.sorted { $0.key < $1.key }.map { ($0.key, Double($0.value)) }
+        )
     }
 
     private func addConnections(to text: inout MetricsText) {
@@ -47,9 +80,6 @@ extension NodeReading {
                 ("rate", Double(slowConnectionCount)),
             ]
         )
-        if let seconds = certificateExpiresAtSeconds {
-            text.add("shardkv_certificate_expiry_timestamp_seconds", "When the certificate expires.", Double(seconds))
-        }
     }
 
     private func addMemory(to text: inout MetricsText) {

@@ -1,10 +1,15 @@
 import KVDiskLog
 import KVNode
+import KVSecurity
+import KVSharding
 import KVWire
 
 /// Everything that a node counts, read at one time.
 struct NodeReading: Sendable {
     var status: GetStatusResponse
+    /// The shard map in force.
+    var map: ShardMap?
+    var readiness = Readiness()
     var replication: ReplicationGauges
     /// By method.
     var requests: [RequestMeter.Total] = []
@@ -14,8 +19,8 @@ struct NodeReading: Sendable {
     var connectionCount: Int
     /// Connections that ended because they were too slow, since the start.
     var slowConnectionCount = 0
-    /// Since 1970; nil = the node has no certificate.
-    var certificateExpiresAtSeconds: Int?
+    /// All that the node depends on.
+    var certificates: [Certificate] = []
     /// What the process takes of the machine's memory.
     var residentBytes = 0
     /// Nil = the node keeps its records in memory only.
@@ -27,23 +32,16 @@ struct NodeReading: Sendable {
         var slices: CheckpointSlices
     }
 
-    private static let listedMax = 10
+    /// What `shardkv status --node` would name. It needs no answer of another node.
+    var ownProblems: [Problem] {
+        guard let map else { return status.problems.map(Problem.init) }
+        return ClusterStatus(map: map, nodes: [.init(name: status.node, address: "", answer: .success(status))])
+            .problems
+    }
 
-    /// What keeps the node from being ready, a reason each; empty = it serves all shards that the shard map gives it.
-    var obstacles: [String] {
-        var obstacles: [String] = []
-        if status.isDraining { obstacles.append("the node is draining") }
-        if status.mapEpoch == 0 { obstacles.append("the node has not read the shard map from the registry yet") }
-        if !status.mapError.isEmpty {
-            obstacles.append("the newest shard map is refused, correct it: \(status.mapError.onOneLine)")
-        }
-        for (state, what) in [(ShardState.joining, "copied to this node"), (.waiting, "waiting for other nodes")] {
-            let shards = status.shards.filter { $0.state == state }.map(\.shard)
-            if shards.isEmpty { continue }
-            let list = shards.prefix(Self.listedMax).map(String.init).joined(separator: ", ")
-            let more = shards.count > Self.listedMax ? " and \(shards.count - Self.listedMax) more" : ""
-            obstacles.append("not served yet, \(what): shard \(list)\(more)")
-        }
-        return obstacles
+    /// The body of `/readyz`: `ready` or the obstacles, then the problems.
+    var readinessText: String {
+        let lines = (readiness.isReady ? ["ready"] : readiness.obstacles) + ownProblems.map(\.line)
+        return lines.map { "\($0.onOneLine)\n" }.joined()
     }
 }

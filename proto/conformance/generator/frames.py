@@ -218,7 +218,7 @@ def other_frames():
             "draining": True,
             "cluster": "0123",
             "registry": "/registry",
-            "problems": ["one", "two"],
+            "problems": [{"kind": "disk_fails", "severity": "critical", "nodes": ["n1"], "summary": "one"}],
         },
     )
     method = "kv.Kv.GetShardMap"

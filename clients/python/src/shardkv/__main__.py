@@ -55,6 +55,7 @@ def _tls(arguments: argparse.Namespace) -> ssl.SSLContext | None:
         open(file).close()  # ssl does not say which file it cannot open
     try:
         context = ssl.create_default_context(cafile=authority or None)
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the file may hold an issuing CA alone
         if certificate:
             context.load_cert_chain(certificate, key)
     except ssl.SSLError as error:

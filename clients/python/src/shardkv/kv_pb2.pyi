@@ -209,21 +209,24 @@ class GetShardMapResponse(_message.Message):
     def __init__(self, json: _Optional[bytes] = ..., epoch: _Optional[int] = ..., views: _Optional[_Iterable[_Union[View, _Mapping]]] = ...) -> None: ...
 
 class GetStatusRequest(_message.Message):
-    __slots__ = []
-    def __init__(self) -> None: ...
+    __slots__ = ["with_load"]
+    WITH_LOAD_FIELD_NUMBER: _ClassVar[int]
+    with_load: bool
+    def __init__(self, with_load: bool = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["cluster", "connections", "draining", "map_epoch", "map_error", "memory_bytes", "memory_limit_bytes", "node", "notices", "num_shards", "problems", "registry", "server_version", "shards", "uptime_ms"]
+    __slots__ = ["cluster", "connections", "draining", "load", "map_epoch", "map_error", "memory_bytes", "memory_limit_bytes", "node", "num_shards", "peers", "problems", "registry", "server_version", "shards", "uptime_ms"]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
     MAP_EPOCH_FIELD_NUMBER: _ClassVar[int]
     MAP_ERROR_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MEMORY_LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
-    NOTICES_FIELD_NUMBER: _ClassVar[int]
     NUM_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    PEERS_FIELD_NUMBER: _ClassVar[int]
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     REGISTRY_FIELD_NUMBER: _ClassVar[int]
     SERVER_VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -232,19 +235,20 @@ class GetStatusResponse(_message.Message):
     cluster: str
     connections: ConnectionUsage
     draining: bool
+    load: _containers.RepeatedCompositeFieldContainer[LoadSample]
     map_epoch: int
     map_error: str
     memory_bytes: int
     memory_limit_bytes: int
     node: str
-    notices: _containers.RepeatedScalarFieldContainer[str]
     num_shards: int
-    problems: _containers.RepeatedScalarFieldContainer[str]
+    peers: _containers.RepeatedCompositeFieldContainer[PeerStatus]
+    problems: _containers.RepeatedCompositeFieldContainer[ProblemReport]
     registry: str
     server_version: str
     shards: _containers.RepeatedCompositeFieldContainer[ShardStatus]
     uptime_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., problems: _Optional[_Iterable[str]] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., notices: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ...) -> None: ...
 
 class GetViewRequest(_message.Message):
     __slots__ = ["shard"]
@@ -358,6 +362,22 @@ class IntroduceResponse(_message.Message):
     proof: bytes
     def __init__(self, proof: _Optional[bytes] = ...) -> None: ...
 
+class LoadSample(_message.Message):
+    __slots__ = ["age_ms", "duration_ms", "median_microseconds", "memory_bytes", "p99_microseconds", "requests"]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    DURATION_MS_FIELD_NUMBER: _ClassVar[int]
+    MEDIAN_MICROSECONDS_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    P99_MICROSECONDS_FIELD_NUMBER: _ClassVar[int]
+    REQUESTS_FIELD_NUMBER: _ClassVar[int]
+    age_ms: int
+    duration_ms: int
+    median_microseconds: int
+    memory_bytes: int
+    p99_microseconds: int
+    requests: int
+    def __init__(self, age_ms: _Optional[int] = ..., duration_ms: _Optional[int] = ..., requests: _Optional[int] = ..., median_microseconds: _Optional[int] = ..., p99_microseconds: _Optional[int] = ..., memory_bytes: _Optional[int] = ...) -> None: ...
+
 class LockRequest(_message.Message):
     __slots__ = ["call", "durability", "key", "owner", "ticket", "ttl_ms", "view", "wait_ms"]
     CALL_FIELD_NUMBER: _ClassVar[int]
@@ -389,6 +409,40 @@ class Member(_message.Message):
     node: str
     port: int
     def __init__(self, node: _Optional[str] = ..., address: _Optional[str] = ..., port: _Optional[int] = ..., incarnation: _Optional[int] = ...) -> None: ...
+
+class PeerStatus(_message.Message):
+    __slots__ = ["ended", "heard", "lost", "node", "reached", "unstable"]
+    ENDED_FIELD_NUMBER: _ClassVar[int]
+    HEARD_FIELD_NUMBER: _ClassVar[int]
+    LOST_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    REACHED_FIELD_NUMBER: _ClassVar[int]
+    UNSTABLE_FIELD_NUMBER: _ClassVar[int]
+    ended: bool
+    heard: bool
+    lost: bool
+    node: str
+    reached: bool
+    unstable: bool
+    def __init__(self, node: _Optional[str] = ..., reached: bool = ..., heard: bool = ..., lost: bool = ..., unstable: bool = ..., ended: bool = ...) -> None: ...
+
+class ProblemReport(_message.Message):
+    __slots__ = ["kind", "nodes", "remedy", "severity", "shards", "subject", "summary"]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    REMEDY_FIELD_NUMBER: _ClassVar[int]
+    SEVERITY_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    SUMMARY_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    nodes: _containers.RepeatedScalarFieldContainer[str]
+    remedy: str
+    severity: str
+    shards: _containers.RepeatedScalarFieldContainer[int]
+    subject: str
+    summary: str
+    def __init__(self, kind: _Optional[str] = ..., severity: _Optional[str] = ..., subject: _Optional[str] = ..., nodes: _Optional[_Iterable[str]] = ..., shards: _Optional[_Iterable[int]] = ..., summary: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class RaiseVersionsRequest(_message.Message):
     __slots__ = ["above", "shard"]

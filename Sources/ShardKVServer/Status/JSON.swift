@@ -1,22 +1,23 @@
 /// A JSON document to print; members keep their order.
-enum JSON: CustomStringConvertible {
+package enum JSON: CustomStringConvertible {
     case null
     case boolean(Bool)
     case integer(UInt64)
-    case number(Double)
+    /// A number with a fraction, as it is printed.
+    case decimal(String)
     case string(String)
     case array([JSON])
     case object([(name: String, value: JSON)])
 
-    static func count(_ number: Int) -> JSON { .integer(UInt64(number)) }
+    package static func count(_ number: Int) -> JSON { .integer(UInt64(number)) }
 
     /// On one line.
-    var description: String {
+    package var description: String {
         switch self {
         case .null: "null"
         case .boolean(let flag): "\(flag)"
         case .integer(let number): "\(number)"
-        case .number(let number): number.fixed(decimals: 6)
+        case .decimal(let text): text
         case .string(let text): Self.quoted(text)
         case .array(let elements): "[" + elements.map(\.description).joined(separator: ", ") + "]"
         case .object(let members):

@@ -1,0 +1,71 @@
+import KVCore
+import KVStorage
+import KVWire
+import Synchronization
+
+/// A node's load in the last minutes, so that a page has it from the moment at which it opens.
+struct LoadHistory {
+    private static let samplesMax = 60
+    /// The methods that clients call for their keys, and that do not wait on purpose.
+    private static let methods: Set = [
+        "Get", "Set", "Delete", "ReplicateSet", "Increment", "Touch", "Transact", "Scan",
+    ]
+
+    private var last: (at: MonotonicTime, total: RequestMeter.Total)
+    private var samples: [(at: MonotonicTime, sample: LoadSample)] = []
+
+    init(now: MonotonicTime) { last = (now, RequestMeter.Total(method: "")) }
+
+    /// - Parameter totals: since the node's start.
+    mutating func add(_ totals: [RequestMeter.Total], memoryBytes: Int, now: MonotonicTime) {
+        let elapsed = now.milliseconds(since: last.at)
+        guard elapsed > 0 else { return }
+        var sum = RequestMeter.Total(method: "")
+        for total in totals where Self.methods.contains(total.method) {
+            sum.requests += total.requests
+            sum.buckets = zip(sum.buckets, total.buckets).map(+)
+        }
+        let buckets = zip(sum.buckets, last.total.buckets).map(-)
+        let sample = LoadSample(
+            durationMilliseconds: Int(clamping: elapsed),
+            requests: UInt64(clamping: sum.requests - last.total.requests),
+            medianMicroseconds: Self.microseconds(at: 0.5, of: buckets),
+            p99Microseconds: Self.microseconds(at: 0.99, of: buckets),
+            memoryBytes: UInt64(clamping: memoryBytes)
+        )
+        samples = samples.suffix(Self.samplesMax - 1) + [(now, sample)]
+        last = (now, sum)
+    }
+
+    /// The oldest first.
+    func samples(now: MonotonicTime) -> [LoadSample] {
+        samples.map { at, sample in
+            var sample = sample
+            sample.ageMilliseconds = Int(clamping: now.milliseconds(since: at))
+            return sample
+        }
+    }
+
+    /// A quantile, interpolated within its bucket as Prometheus does; 0 = no request was timed.
+    private static func microseconds(at quantile: Double, of buckets: [Int]) -> Int {
+        let bounds = RequestMeter.bounds.map { Double($0) / 1000 }
+        var rank = quantile * Double(buckets.reduce(0, +))
+        for (index, count) in buckets.enumerated() where count > 0 {
+            guard index < bounds.count else { return Int(bounds[index - 1]) }
+            let lower = index == 0 ? 0 : bounds[index - 1]
+            if rank <= Double(count) { return Int(lower + (bounds[index] - lower) * rank / Double(count)) }
+            rank -= Double(count)
+        }
+        return 0
+    }
+}
+
+extension Node {
+    /// How often to call `sampleLoad`. The history then covers five minutes.
+    package static let loadSampleMilliseconds = 5000
+
+    package func sampleLoad() {
+        let (totals, now) = (requestTotals, environment.now)
+        info.load.withLock { $0.add(totals, memoryBytes: pool.allocatedBytes, now: now) }
+    }
+}

@@ -1,0 +1,53 @@
+import KVConnections
+package import KVSecurity
+package import NIOCore
+import Synchronization
+
+/// TLS to etcd: this side's files, and the certificates that etcd's members show.
+package final class EtcdSecurity: Sendable {
+    /// A member's certificates count for so long after the last connection to it.
+    private static let keptTime = Duration.seconds(600)
+
+    private struct State {
+        /// Why the changed files are refused.
+        var fault: String?
+        var shown: [String: (certificates: [Certificate], at: ContinuousClock.Instant)] = [:]
+    }
+
+    private let credentials: TLSCredentials
+    private let state = Mutex(State())
+
+    /// - Throws: if a file cannot be read or used.
+    package init(_ files: TLSFiles) throws(TLSError) { credentials = try TLSCredentials(files, role: .client) }
+
+    /// For one connection to a member.
+    package func makeHandler(host: String) -> any ChannelHandler {
+        refresh()
+        let handler = TLSClientHandler(credentials.context, expectedName: host)
+        handler.onEstablished = { [self] session in
+            let certificates = session.peerCertificates(source: "etcd at \(host)")
+            state.withLock { $0.shown[host] = (certificates, .now) }
+        }
+        return handler
+    }
+
+    /// Loads the files if they have changed.
+    /// - Returns: why they are refused; nil = they are in force.
+    @discardableResult
+    func refresh() -> String? {
+        state.withLock { state in
+            switch credentials.refresh() {
+            case .none: break
+            case .loaded: state.fault = nil
+            case .refused(let error): state.fault = error.description
+            }
+            return state.fault
+        }
+    }
+
+    /// All that connections to etcd depend on.
+    var certificates: [Certificate] {
+        let shown = state.withLock { $0.shown }.filter { .now < $0.value.at + Self.keptTime }
+        return credentials.context.certificates + shown.sorted { $0.key < $1.key }.flatMap(\.value.certificates)
+    }
+}

@@ -1,0 +1,71 @@
+import KVNode
+import KVSharding
+import KVWire
+
+/// Explains the failing links between nodes that run with as few nodes as possible: if n2 and n3 both miss n1, and
+/// reach each other, the fault is at n1.
+extension ClusterStatus {
+    /// One node's requests to another.
+    private struct Link: Hashable {
+        let from: String
+        let to: String
+
+        var reversed: Link { Link(from: to, to: from) }
+    }
+
+    /// - Parameter absent: nodes from which nobody hears. Their links say nothing of the network.
+    func linkProblems(without absent: Set<String>) -> [Problem] {
+        let running = map.nodeNames.filter { !absent.contains($0) }
+        let isRunning = Set(running).contains
+        var (down, unstable) = (Set<Link>(), Set<Link>())
+        for node in nodes {
+            for peer in node.status?.peers ?? [] where isRunning(peer.node) && isRunning(node.name) {
+                let link = Link(from: node.name, to: peer.node)
+                if peer.isLost && !peer.isReached {
+                    down.insert(link)
+                } else if peer.isUnstable {
+                    unstable.insert(link)
+                }
+            }
+        }
+        unstable = unstable.filter { !down.contains($0.reversed) }
+
+        var problems = Self.stars(of: down, among: running).map { node, others in
+            Problem.linksDown(
+                of: node,
+                others: others,
+                unreached: others.filter { down.contains(Link(from: node, to: $0)) },
+                unreaching: others.filter { down.contains(Link(from: $0, to: node)) },
+                isToBlame: others.count > 1 && others.count == running.count - 1
+            )
+        }
+        problems += Self.stars(of: unstable, among: running).map { node, others in
+            .linksUnstable(
+                of: node,
+                others: others,
+                isToBlame: others.count > 1 && 3 * others.count >= 2 * (running.count - 1)
+            )
+        }
+        for node in nodes where node.isSilent && !down.contains(where: { $0.to == node.name }) {
+            if let witness = witness(of: node.name) { problems.append(.hiddenFromCaller(node.name, witness: witness)) }
+        }
+        return problems
+    }
+
+    /// Covers the links with nodes: first the node that has most of them, each with the other ends of its links.
+    private static func stars(of links: Set<Link>, among names: [String]) -> [(node: String, others: [String])] {
+        var ends: [String: Set<String>] = [:]
+        for link in links {
+            ends[link.from, default: []].insert(link.to)
+            ends[link.to, default: []].insert(link.from)
+        }
+        var stars: [(node: String, others: [String])] = []
+        while let most = ends.values.map(\.count).max(), most > 0,
+            let node = names.first(where: { ends[$0]?.count == most }), let others = ends.removeValue(forKey: node)
+        {
+            stars.append((node, names.filter(others.contains)))
+            for other in others { ends[other]?.remove(node) }
+        }
+        return stars
+    }
+}

@@ -1,0 +1,109 @@
+package import KVNode
+import KVSharding
+import KVWire
+
+/// Puts together what all nodes see. A node counts as down only if nobody hears from it: not the caller, and no node.
+extension ClusterStatus {
+    /// Causes come first, then their consequences, then the notices.
+    package var problems: [Problem] {
+        let absent = absentNodes
+        let doubtful = absent.filter { !hasEnded($0) }
+        let answering = nodes.filter { !$0.isSilent }.map(\.name)
+        // On the small side of a partition, the healthy nodes look absent.
+        let isMinority = isComplete && !statuses.isEmpty && doubtful.count > answering.count
+        let down = isMinority ? absent.filter(hasEnded) : absent
+
+        var problems = isMinority ? [Problem.minority(answering, silent: doubtful)] : []
+        problems += down.map { .nodeDown($0, shardCount: map.shards(of: $0).count, hasEnded: hasEnded($0)) }
+        problems += shardsOutOfReach(without: Set(down)) + linkProblems(without: Set(absent))
+        for node in nodes where node.isRefusal {
+            if case .failure(let failure) = node.answer {
+                problems.append(.callerRefused(by: node.name, failure.message))
+            }
+        }
+        problems += statuses.flatMap(\.problems).map { judged(Problem($0).onOneLine, absent: Set(absent)) }
+        problems += shardsWithOneCopy + (differing.isEmpty ? [] : [.replicasDiffer(differing)])
+        return problems.merged
+    }
+
+    /// Why `shardkv recover` must not give up a node's copy of a shard; nil = it may.
+    package func objection(toRecovering shard: Int, without name: String) -> String? {
+        if nodes.contains(where: { $0.name == name && $0.status != nil }) { return "\(name) is there and answers" }
+        if let witness = witness(of: name) { return "\(name) runs: \(witness) hears from it" }
+        let serving = nodes.filter { node in
+            node.status?.shards.contains { $0.shard == shard && [.serving, .leaving].contains($0.state) } == true
+        }
+        return serving.isEmpty ? nil : "shard \(shard) is served by \(serving.map(\.name).listed)"
+    }
+
+    // MARK: Nodes
+
+    /// All nodes of the map were asked.
+    private var isComplete: Bool { nodes.count == map.nodes.count }
+
+    private var absentNodes: [String] { nodes.filter { $0.isSilent && witness(of: $0.name) == nil }.map(\.name) }
+
+    /// A node that exchanges heartbeats with this one, in at least one direction.
+    func witness(of name: String) -> String? {
+        nodes.first { $0.status?.peers.contains { $0.node == name && ($0.isReached || $0.isHeard) } == true }?.name
+    }
+
+    /// All nodes that observe it have evidence that its process has ended. Silence is no evidence.
+    private func hasEnded(_ name: String) -> Bool {
+        let observations = statuses.flatMap { $0.peers.filter { $0.node == name } }
+        return !observations.isEmpty && observations.allSatisfy(\.hasEnded)
+    }
+
+    // MARK: Shards
+
+    /// A node knows only that it waits. If nobody reaches the nodes that it waits for, the shards wait for good.
+    private func judged(_ problem: Problem, absent: Set<String>) -> Problem {
+        guard problem.kind == .shardsWait, isComplete, problem.nodes.count > 1 else { return problem }
+        let awaited = Array(problem.nodes.dropFirst())
+        guard awaited.allSatisfy({ absent.contains($0) || map.nodes[$0] == nil && witness(of: $0) == nil }) else {
+            return problem
+        }
+        let stopped = problem.shards.filter { objection(toRecovering: $0, without: awaited[0]) == nil }
+        guard !stopped.isEmpty else { return problem }
+        // Any node that gave no status may serve the shards, in a view that the answering nodes have not learned.
+        let unknown = nodes.filter { $0.status == nil }.map(\.name)
+        return .shardsAwaitAbsent(stopped, nodes: awaited, haveEnded: (awaited + unknown).allSatisfy(hasEnded))
+    }
+
+    /// Shards all of whose nodes are down.
+    private func shardsOutOfReach(without down: Set<String>) -> [Problem] {
+        if down.isEmpty { return [] }
+        let served = Set(statuses.flatMap(\.shards).filter { $0.state == .leaving }.map(\.shard))
+        var shards: [[String]: [Int]] = [:]
+        for shard in map.shards where !served.contains(shard) {
+            let members = map.members(of: shard)
+            if !members.isEmpty && members.allSatisfy(down.contains) {
+                shards[members.sorted(by: NaturalOrder.precedes), default: []].append(shard)
+            }
+        }
+        return shards.sorted { $0.value[0] < $1.value[0] }.map { members, numbers in
+            .shardsOutOfReach(numbers, nodes: members, haveEnded: members.allSatisfy(hasEnded))
+        }
+    }
+
+    /// Shards for which the map wants several replicas, but the answering nodes know of only one.
+    private var shardsWithOneCopy: [Problem] {
+        var shards: [String: [Int]] = [:]
+        for (shard, status) in newestViews
+        where status.members.count == 1 && map.shards.contains(shard) && map.members(of: shard).count > 1 {
+            shards[status.members[0].node, default: []].append(shard)
+        }
+        return nodes.filter { $0.status != nil }.compactMap { node in
+            shards[node.name].map { .oneCopyLeft($0, on: node.name) }
+        }
+    }
+}
+
+extension Problem {
+    /// What another process has worded can then neither add lines nor steer a terminal.
+    fileprivate var onOneLine: Problem {
+        var problem = self
+        (problem.summary, problem.remedy) = (summary.onOneLine, remedy.onOneLine)
+        return problem
+    }
+}

@@ -1,0 +1,119 @@
+import KVNode
+package import KVSharding
+package import KVWire
+
+/// What the nodes of a shard map said when they were asked. `shardkv status`, the metrics and the page show it.
+package struct ClusterStatus: Sendable {
+    /// Why a node gave no status.
+    package struct Failure: Error {
+        package let message: String
+
+        package init(_ message: String) { self.message = message.onOneLine }
+    }
+
+    package struct Node: Sendable {
+        package let name: String
+        package let address: String
+        package let answer: Result<GetStatusResponse, Failure>
+        /// It answers, but refuses this caller, or this caller refuses it.
+        package let isRefusal: Bool
+
+        package init(name: String, address: String, answer: Result<GetStatusResponse, Failure>, isRefusal: Bool = false)
+        {
+            self.name = name
+            self.address = address
+            self.answer = answer
+            self.isRefusal = isRefusal
+        }
+
+        /// Nil = it gave none.
+        package var status: GetStatusResponse? { try? answer.get() }
+        package var isSilent: Bool { status == nil && !isRefusal }
+    }
+
+    /// How long the other nodes take to notice that a node is silent.
+    package static let noticeMilliseconds = 700
+
+    package let map: ShardMap
+    /// In the map's natural order. They may be fewer than the map has.
+    package private(set) var nodes: [Node]
+    /// Shards whose replicas differ for longer than a write takes.
+    package var differing: [Int] = []
+
+    package init(map: ShardMap, nodes: [Node]) {
+        self.map = map
+        self.nodes = nodes
+    }
+
+    /// The statuses of the nodes that gave one.
+    package var statuses: [GetStatusResponse] { nodes.compactMap(\.status) }
+
+    /// Another node hears from a node that did not answer. That one may have failed just now, so the caller should ask
+    /// the others again after `noticeMilliseconds`.
+    package var isContradictory: Bool { nodes.contains { $0.isSilent && witness(of: $0.name) != nil } }
+
+    /// Takes newer answers of some nodes.
+    package mutating func update(_ newer: [Node]) {
+        nodes = nodes.map { node in newer.first { $0.name == node.name } ?? node }
+    }
+
+    /// What keeps the cluster from being ready, in words: a map that is refused, a node with shards that does not
+    /// answer, a shard that one of its nodes does not serve. Empty = ready.
+    package var obstacles: [String] {
+        faults
+            + nodes.compactMap { node in
+                guard let status = node.status else { return nil }
+                let serving = Set(status.shards.filter { $0.state == .serving }.map(\.shard))
+                let missing = map.shards(of: node.name).filter { !serving.contains($0) }
+                return missing.isEmpty ? nil : "\(node.name): does not serve yet: \(missing.listedShards)"
+            }
+    }
+
+    /// The obstacles that waiting does not remove.
+    package var faults: [String] {
+        nodes.compactMap { node in
+            switch node.answer {
+            case .failure(let failure): map.shards(of: node.name).isEmpty ? nil : "\(node.name): \(failure.message)"
+            case .success(let status):
+                status.mapError.isEmpty ? nil : Problem.mapRefused(at: node.name, status.mapError.onOneLine).text
+            }
+        }
+    }
+
+    /// Every shard is served by all its nodes, and nothing is wrong.
+    package var isReady: Bool { obstacles.isEmpty && problems.allSatisfy { $0.severity == .notice } }
+
+    /// For each shard, the report with the newest view.
+    var newestViews: [Int: ShardStatus] {
+        var views: [Int: ShardStatus] = [:]
+        for shard in statuses.flatMap(\.shards) where shard.view > views[shard.shard]?.view ?? 0 {
+            views[shard.shard] = shard
+        }
+        return views
+    }
+
+    // MARK: Replicas that differ
+
+    /// Shards whose replicas differ, and have not changed since an earlier look: what is being written differs for
+    /// moments.
+    package func differing(since earlier: ClusterStatus) -> [Int] {
+        let (before, now) = (earlier.digests, digests)
+        return now.filter { shard, digests in Set(digests.values).count > 1 && before[shard] == digests }.keys.sorted()
+    }
+
+    /// Whether the status should be read a second time.
+    package var mayDiffer: Bool { digests.values.contains { Set($0.values).count > 1 } }
+
+    /// The digests of each shard's members, by node. A node with an old view may have been dropped without knowing it.
+    private var digests: [Int: [String: UInt64]] {
+        let views = newestViews
+        var digests: [Int: [String: UInt64]] = [:]
+        for node in nodes {
+            for shard in node.status?.shards ?? []
+            where shard.state == .serving && shard.view >= views[shard.shard]?.view ?? 0 {
+                digests[shard.shard, default: [:]][node.name] = shard.digest
+            }
+        }
+        return digests
+    }
+}

@@ -1,0 +1,72 @@
+import Dispatch
+import Glibc
+import KVCore
+import KVNode
+import KVSharding
+import KVWire
+import Synchronization
+
+/// Asks all nodes for their status, as `shardkv status` does, for the page and the metrics of one node.
+final class ClusterSurvey: Sendable {
+    /// Callers share a result for so long, so no flood at the admin port reaches the other nodes.
+    private static let keptMilliseconds: UInt64 = 1000
+    private static let timeoutMilliseconds: UInt32 = 1500
+
+    private let node: Node
+    private let environment: any NodeEnvironment
+    private let last = Mutex<(status: ClusterStatus, at: MonotonicTime)?>(nil)
+
+    init(_ node: Node, _ environment: any NodeEnvironment) {
+        self.node = node
+        self.environment = environment
+    }
+
+    /// Blocks the calling thread, for some seconds if a node has just fallen silent. Nil = the node has no map yet.
+    var status: ClusterStatus? {
+        last.withLock { last in
+            if let last, environment.now < last.at + Self.keptMilliseconds { return last.status }
+            guard let map = node.map else { return nil }
+            var status = ClusterStatus(map: map, nodes: ask(map.nodeNames, map))
+            if status.isContradictory {
+                usleep(UInt32(ClusterStatus.noticeMilliseconds) * 1000)
+                status.update(ask(status.nodes.filter { !$0.isSilent }.map(\.name), map))
+            }
+            if let last { status.differing = status.differing(since: last.status) }
+            last = (status, environment.now)
+            return status
+        }
+    }
+
+    private final class Answers: Sendable {
+        let byNode = Mutex<[String: Result<GetStatusResponse, RPCError>]>([:])
+    }
+
+    private func ask(_ names: [String], _ map: ShardMap) -> [ClusterStatus.Node] {
+        let own = node.fullStatus(now: environment.now)
+        // A node that answers no heartbeat would only delay the others' answers.
+        let lost = Set(own.peers.filter(\.isLost).map(\.node))
+        let asked = names.filter { $0 != node.name && !lost.contains($0) }
+        let (answers, arrived) = (Answers(), DispatchSemaphore(value: 0))
+        for name in asked {
+            let request = GetStatusRequest(withLoad: true)
+            environment.send(request, to: name, timeoutMilliseconds: Self.timeoutMilliseconds) { answer in
+                answers.byNode.withLock { $0[name] = answer }
+                arrived.signal()
+            }
+        }
+        // A server that has stopped completes no request.
+        let deadline = DispatchTime.now() + .milliseconds(2 * Int(Self.timeoutMilliseconds))
+        for _ in asked { _ = arrived.wait(timeout: deadline) }
+        let byNode = answers.byNode.withLock { $0 }
+        return names.map { name in
+            let answer =
+                name == node.name
+                ? .success(own) : byNode[name] ?? .failure(RPCError(.unavailable, "no answer to \(node.name)"))
+            return ClusterStatus.Node(
+                name: name,
+                address: map.nodes[name]?.description ?? "?",
+                answer: answer.mapError { ClusterStatus.Failure("\($0.code.name): \($0.message)") }
+            )
+        }
+    }
+}

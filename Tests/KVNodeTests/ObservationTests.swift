@@ -1,0 +1,68 @@
+import KVCore
+import KVWire
+import Testing
+
+@testable import KVNode
+
+@Suite struct ObservationTests {
+    private func at(_ milliseconds: UInt64) -> MonotonicTime { MonotonicTime.zero + 100_000 + milliseconds }
+
+    private func fail(_ link: inout LinkQuality, from start: UInt64, to end: UInt64) {
+        for time in stride(from: start, to: end, by: 500) {
+            link.noteFailedHeartbeat(isRefused: false, isOutage: true, now: at(time))
+        }
+        link.noteAnswer(isSlow: false, now: at(end))
+    }
+
+    @Test func aLinkThatFailsTwiceIsUnstableForSomeTime() {
+        var link = LinkQuality()
+        fail(&link, from: 0, to: 6000)
+        #expect(!link.isUnstable(now: at(6000)))
+        fail(&link, from: 9000, to: 10_000)
+        #expect(link.isUnstable(now: at(15_000)) && !link.isUnstable(now: at(20_000)))
+        link.forgetFaults()
+        #expect(!link.isUnstable(now: at(15_000)))
+    }
+
+    @Test func manySlowAnswersMakeALinkUnstable() {
+        var link = LinkQuality()
+        for time in stride(from: UInt64(0), to: 60_000, by: 3000) { link.noteAnswer(isSlow: true, now: at(time)) }
+        #expect(!link.isUnstable(now: at(57_000)))
+        for time in stride(from: UInt64(60_000), to: 63_000, by: 500) { link.noteAnswer(isSlow: true, now: at(time)) }
+        #expect(link.isUnstable(now: at(63_000)) && !link.isUnstable(now: at(74_000)))
+    }
+
+    @Test func theLoadIsThatOfClientsSinceTheLastSample() {
+        var (get, heartbeat) = (RequestMeter.Total(method: "Get"), RequestMeter.Total(method: "Heartbeat"))
+        var history = LoadHistory(now: at(0))
+        for round in 1...100 {
+            get.requests += 500
+            get.buckets[0] += 98
+            get.buckets[4] += 2
+            heartbeat.requests += 25
+            history.add([get, heartbeat], memoryBytes: round, now: at(UInt64(round) * 5000))
+        }
+        let samples = history.samples(now: at(501_000))
+        let last = LoadSample(
+            ageMilliseconds: 1000,
+            durationMilliseconds: 5000,
+            requests: 500,
+            medianMicroseconds: 51,
+            p99Microseconds: 1750,
+            memoryBytes: 100
+        )
+        #expect(samples.count == 60 && samples.last == last)
+    }
+
+    @Test func equalProblemsOfSeveralNodesAreNamedOnce() {
+        let problems: [Problem] = [
+            .clockDiffers(["n2"], limitSeconds: 2), .registryFails(at: "n1", "no space"),
+            .shardsAwaitAbsent([4, 1], nodes: ["n3"], haveEnded: true), .registryFails(at: "n2", "no space"),
+            .shardsAwaitAbsent([2, 4], nodes: ["n3"], haveEnded: true), .clockDiffers(["n2"], limitSeconds: 2),
+        ]
+        let merged = problems.map { Problem($0.report) }.merged
+        #expect(merged.map(\.kind) == [.shardsAwaitAbsent, .registryFails, .clockDiffers])
+        #expect(merged[0].text.hasPrefix("shards 1, 2, 4: waiting for n3") && merged[1].text.hasPrefix("n1, n2: "))
+        #expect(Problem(ProblemReport(kind: "of a newer server", summary: "something")).text == "something")
+    }
+}

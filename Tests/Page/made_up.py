@@ -1,0 +1,78 @@
+"""Clusters that one machine cannot run, as /status.json would describe them, and a server for them."""
+
+import json
+import math
+import random
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+
+MIB = 1 << 20
+
+
+def healthy(names: list[str], shard_count: int) -> dict[str, Any]:
+    chance = random.Random(1)
+    shards = []
+    for shard in range(1, shard_count + 1):
+        members = [names[(shard - 1 + place) % len(names)] for place in range(3)]
+        shards.append({"shard": shard, "wanted": members, "members": list(members)})
+    nodes = []
+    for index, name in enumerate(names):
+        held = [shard["shard"] for shard in shards if name in shard["wanted"]]
+        memory = len(held) * chance.randint(100, 125) * MIB
+        load = {
+            "age_ms": [5000 * (59 - step) for step in range(60)],
+            "duration_ms": [5000] * 60,
+            "requests": [int(2e5 + 6e4 * math.sin(step / 9) + chance.gauss(0, 1e4)) for step in range(60)],
+            "median_microseconds": [chance.randint(110, 150) for _ in range(60)],
+            "p99_microseconds": [int(500 + chance.expovariate(1 / 120)) for _ in range(60)],
+            "memory_bytes": [int(memory * (0.9 + step / 590)) for step in range(60)],
+        }
+        node = {"node": name, "address": f"10.0.0.{index + 1}:9000", "zone": f"eu-west-1{'abc'[index % 3]}"}
+        node |= {"server_version": "0.1.0", "cluster": "5f0c2a9e", "registry": "etcd://10.0.1.1:2379", "load": load}
+        node |= {"uptime_ms": 86_400_000, "memory_bytes": memory, "memory_limit_bytes": 8192 * MIB}
+        node["shards"] = [
+            {"shard": shard, "state": "serving", "keys": 400_000 + 37 * shard, "bytes": 90 * MIB} for shard in held
+        ]
+        nodes.append(node)
+    return {"ready": True, "problems": [], "obstacles": [], "nodes": nodes, "shards": shards}
+
+
+def broken(names: list[str], shard_count: int) -> dict[str, Any]:
+    """The second node is down, and the third one copies two shards."""
+    status = healthy(names, shard_count)
+    down, copying = status["nodes"][1:3]
+    name = down["node"]
+    problem = {"kind": "node_down", "severity": "warning", "nodes": [name], "shards": []}
+    problem["summary"] = f"{name} does not answer, and {len(down['shards'])} shards lack a replica"
+    problem["remedy"] = f"start it, or replace it: shardkv shardmap replace {name} NEW --address HOST:PORT"
+    registry = {"kind": "registry_fails", "severity": "critical", "nodes": names[:1], "shards": []}
+    registry["summary"] = f"{names[0]}: the registry fails, so no shard can change its nodes: etcd does not answer"
+    registry["remedy"] = "check the registry, and the network to it"
+    status |= {"ready": False, "problems": [problem, registry]}
+    status["nodes"][1] = {field: down[field] for field in ("node", "address", "zone")} | {"error": "no answer"}
+    for shard in status["shards"]:
+        shard["members"] = [member for member in shard["members"] if member != name]
+    for share, shard in enumerate(copying["shards"][:2], 1):
+        members = status["shards"][shard["shard"] - 1]["members"]
+        members.remove(copying["node"])
+        shard |= {"state": "joining", "source": members[0], "copied_bytes": 30 * share * MIB, "copy_elapsed_ms": 2000}
+    return status
+
+
+def serve(page: bytes, status: dict[str, Any]) -> str:
+    """Serves the page with this status until the process ends, and returns its URL. It sends no security headers."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.send_header("Content-Type", "text/html" if self.path == "/" else "application/json")
+            self.end_headers()
+            self.wfile.write(page if self.path == "/" else json.dumps(status).encode())
+
+        def log_message(self, *_: Any) -> None:
+            pass
+
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return f"http://127.0.0.1:{server.server_port}/"

@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Drives the admin port's page in headless Chromium: it moves shards and kills nodes of a real cluster, and checks what
+# the page says. It also shows made-up clusters of 3 and 50 nodes.
+#
+#   scripts/test-page.sh          leaves its screenshots, light and dark, in .build/page
+#   scripts/test-page.sh --save   also writes docs/results/page.md and the README's picture
+#
+# SHARDKV_BINARY=PROGRAM is the server to test; without it one is built.
+set -euo pipefail
+# shellcheck source=scripts/requirements.sh
+source "$(dirname "$0")/requirements.sh"
+help_if_asked "$@"
+[ -z "${1:-}" ] || [ "$1" = --save ] || fail "unknown option $1; there is --save"
+cd "$(dirname "$0")/.."
+install_missing chromium:chromium python3:python3 pngquant:pngquant
+[ -d /usr/share/fonts/opentype/inter ] || as_root apt-get install -q -y --no-install-recommends fonts-inter >&2
+if [ -z "${SHARDKV_BINARY:-}" ]; then
+    swift build -c release --product shardkv >&2
+    SHARDKV_BINARY=$(swift build -c release --product shardkv --show-bin-path)/shardkv
+fi
+export SHARDKV_BINARY
+exec python3 Tests/Page/drive.py "$@"
