@@ -45,7 +45,7 @@ extension ClusterClient {
         let now = time.monotonicMicroseconds
         let members = map.members(of: route.shard)
         return Explanation(
-            hash: key.withUnsafeBytes { RoutingHash.fnv1($0) },
+            hash: key.withUnsafeBytes { map.routing.hash(of: $0) },
             shard: route.shard,
             mapMembers: members,
             view: view(of: route.shard),

@@ -18,6 +18,7 @@ extension ShardMap {
     package init(
         epoch: UInt64? = nil,
         numShards: Int,
+        hashTags: Bool = false,
         minMembers: Int? = nil,
         nodes: [String: NodeAddress],
         zones: [String: String] = [:],
@@ -43,6 +44,7 @@ extension ShardMap {
             JSONValue.Member(name: "shards", value: .object(shards)),
         ]
         if let epoch { top.append(JSONValue.Member(name: "epoch", value: .number("\(epoch)"))) }
+        if hashTags { top.append(JSONValue.Member(name: "hashTags", value: .boolean(true))) }
         if let minMembers { top.append(JSONValue.Member(name: "minMembers", value: .number("\(minMembers)"))) }
         self = try ShardMapReader.read(.object(top))
     }
@@ -53,6 +55,7 @@ extension ShardMap {
         var top: [String] = []
         if let epoch { top.append("  \"epoch\": \(epoch)") }
         top.append("  \"numShards\": \(numShards)")
+        if hashTags { top.append("  \"hashTags\": true") }
         if let minMembers { top.append("  \"minMembers\": \(minMembers)") }
         let nodes = nodes.sorted { NaturalOrder.precedes($0.key, $1.key) }.map { name, address in
             let place = "\"address\": \(JSONText.quoted(address.host)), \"port\": \(address.port)"
@@ -77,6 +80,7 @@ extension ShardMap {
         let content = ShardMap(
             checkedEpoch: nil,
             numShards: numShards,
+            hashTags: hashTags,
             minMembers: minMembers,
             nodes: nodes,
             zones: zones,

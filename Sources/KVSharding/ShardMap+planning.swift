@@ -72,7 +72,14 @@ extension ShardMap {
         let epoch = later.epoch.map { $0 + 1 }
         // What is valid stays so with another number.
         return
-            (try? ShardMap(epoch: epoch, numShards: numShards, minMembers: minMembers, nodes: nodes, members: members))
+            (try? ShardMap(
+                epoch: epoch,
+                numShards: numShards,
+                hashTags: hashTags,
+                minMembers: minMembers,
+                nodes: nodes,
+                members: members
+            ))
             ?? self
     }
 
@@ -102,6 +109,7 @@ extension ShardMap {
         try ShardMap(
             epoch: epoch.map { $0 + 1 },
             numShards: numShards,
+            hashTags: hashTags,
             minMembers: minMembers,
             nodes: nodes,
             members: Dictionary(uniqueKeysWithValues: zip(shards, members))

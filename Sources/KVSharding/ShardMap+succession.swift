@@ -13,6 +13,10 @@ extension ShardMap {
                 )
             )
         }
+        if next.hashTags != current.hashTags {
+            let change = "changes from \(current.hashTags) to \(next.hashTags)"
+            faults.append(Fault(place: "hashTags", message: "\(change), which would move keys between shards"))
+        }
         for name in next.nodeNames {
             guard let address = next.nodes[name], let old = current.nodes[name], address != old else { continue }
             faults.append(

@@ -10,6 +10,8 @@ package struct ShardMap: Sendable, Equatable {
     /// The number that the file gives itself, which orders it among other maps.
     package let epoch: UInt64?
     package let numShards: Int
+    /// A key's `{tag}` chooses its shard.
+    package let hashTags: Bool
     /// The members that a shard needs to take writes; nil = the default of `minMembers(of:)`.
     package let minMembers: Int?
     package let nodes: [String: NodeAddress]
@@ -23,6 +25,7 @@ package struct ShardMap: Sendable, Equatable {
     init(
         checkedEpoch epoch: UInt64?,
         numShards: Int,
+        hashTags: Bool,
         minMembers: Int?,
         nodes: [String: NodeAddress],
         zones: [String: String],
@@ -31,6 +34,7 @@ package struct ShardMap: Sendable, Equatable {
     ) {
         self.epoch = epoch
         self.numShards = numShards
+        self.hashTags = hashTags
         self.minMembers = minMembers
         self.nodes = nodes
         self.zones = zones
@@ -73,9 +77,11 @@ package struct ShardMap: Sendable, Equatable {
 
     /// Every shard has the same nodes, wherever these are, and the same minimum of members.
     package func hasSamePlacement(as other: ShardMap) -> Bool {
-        numShards == other.numShards && Set(nodes.keys) == Set(other.nodes.keys)
+        routing == other.routing && Set(nodes.keys) == Set(other.nodes.keys)
             && membersByShard == other.membersByShard && minMembers == other.minMembers
     }
+
+    package var routing: KeyRouting { KeyRouting(shardCount: numShards, hashTags: hashTags) }
 
     @inlinable
     package func shard(of hash: UInt32) -> Int {
@@ -84,7 +90,7 @@ package struct ShardMap: Sendable, Equatable {
 
     @inlinable
     package func shard(ofKey key: UnsafeRawBufferPointer) -> Int {
-        shard(of: RoutingHash.fnv1(key))
+        routing.shard(of: key)
     }
 
     @inlinable

@@ -18,9 +18,10 @@ struct ShardMapReader {
 
     private mutating func map(_ document: JSONValue) -> ShardMap? {
         guard let members = object(document, at: "top level") else { return nil }
-        let top = fields(["epoch", "numShards", "minMembers", "nodes", "shards"], of: members, at: "")
+        let top = fields(["epoch", "numShards", "hashTags", "minMembers", "nodes", "shards"], of: members, at: "")
         let epoch = top["epoch"].map { integer($0, at: "epoch", in: 0...Int.max) }
         let numShards = integer(top["numShards"], at: "numShards", in: 1...ShardMap.maxShards)
+        let hashTags = top["hashTags"].flatMap { boolean($0, at: "hashTags") } ?? false
         let minMembers = top["minMembers"].flatMap { integer($0, at: "minMembers", in: 1...255) }
         let nodes = nodes(top["nodes"])
         let shards = shards(top["shards"], numShards: numShards, names: nodes?.names)
@@ -28,6 +29,7 @@ struct ShardMapReader {
         return ShardMap(
             checkedEpoch: epoch?.map { UInt64($0) },
             numShards: numShards,
+            hashTags: hashTags,
             minMembers: minMembers,
             nodes: nodes.addresses,
             zones: zones,
@@ -153,6 +155,12 @@ extension ShardMapReader {
     private mutating func string(_ value: JSONValue?, at place: String) -> String? {
         if case .string(let text) = value { return text }
         expected("a string", at: place, found: value)
+        return nil
+    }
+
+    private mutating func boolean(_ value: JSONValue, at place: String) -> Bool? {
+        if case .boolean(let flag) = value { return flag }
+        expected("true or false", at: place, found: value)
         return nil
     }
 

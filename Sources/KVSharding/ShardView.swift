@@ -212,19 +212,24 @@ package struct ClusterIdentity: Sendable, Hashable {
     /// Random.
     package var name: String
     package var shardCount: Int
+    package var hashTags: Bool
     /// What servers prove their membership with, as hexadecimal digits.
     package var secret: String
 
-    package init(name: String, shardCount: Int, secret: String) {
+    package init(name: String, shardCount: Int, hashTags: Bool = false, secret: String) {
         self.name = name
         self.shardCount = shardCount
+        self.hashTags = hashTags
         self.secret = secret
     }
 
-    /// `{"cluster": "5f0c…", "numShards": 6, "secret": "…"}`
+    package var routing: KeyRouting { KeyRouting(shardCount: shardCount, hashTags: hashTags) }
+
+    /// `{"cluster": "5f0c…", "numShards": 6, "hashTags": true, "secret": "…"}`
     package var json: [UInt8] {
         let text =
-            "{\"cluster\": \(JSONText.quoted(name)), \"numShards\": \(shardCount), \"secret\": \(JSONText.quoted(secret))}"
+            "{\"cluster\": \(JSONText.quoted(name)), \"numShards\": \(shardCount), \"hashTags\": \(hashTags), "
+            + "\"secret\": \(JSONText.quoted(secret))}"
         return Array(text.utf8)
     }
 
@@ -233,7 +238,7 @@ package struct ClusterIdentity: Sendable, Hashable {
             let count = document.number("numShards"), (1...UInt64(ShardMap.maxShards)).contains(count),
             let secret = document.string("secret")
         else { return nil }
-        self.init(name: name, shardCount: Int(count), secret: secret)
+        self.init(name: name, shardCount: Int(count), hashTags: document["hashTags"] == .boolean(true), secret: secret)
     }
 }
 

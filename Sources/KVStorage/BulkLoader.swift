@@ -59,8 +59,9 @@ package struct BulkLoader: ~Copyable {
 
     deinit { if let bins { Pages.unmap(bins, bytes: Self.allBinsBytes) } }
 
-    /// As `Stripe.merge`. The record is in its store after `finish`.
+    /// As `Stripe.merge`. The record is in the store with that index after `finish`.
     package mutating func add(
+        to index: Int,
         key: UnsafeRawBufferPointer,
         value: UnsafeRawBufferPointer,
         version: Version,
@@ -71,7 +72,7 @@ package struct BulkLoader: ~Copyable {
         if uncheckedBytes >= Self.checkIntervalBytes { checkLimit() }
         if isOverLimit { return }
         let (fingerprint, hash) = (RoutingHash.fingerprint(key), keyHash(key))
-        let stripe = stores[Int(UInt32(truncatingIfNeeded: fingerprint)) % stores.count].stripe(hash)
+        let stripe = stores[index].stripe(hash)
         let entry = StoredRecordHeader(
             version: version,
             deadline: expiresAt,

@@ -6,10 +6,11 @@ extension ClusterIdentity {
     private static let filePrefix = "file:"
 
     /// That of a new cluster, as the registry keeps it.
-    init(shardCount: Int, fileSecret: String?) {
+    init(routing: KeyRouting, fileSecret: String?) {
         self.init(
             name: String(ClusterSecret.random().prefix(16)),
-            shardCount: shardCount,
+            shardCount: routing.shardCount,
+            hashTags: routing.hashTags,
             secret: fileSecret.map(Self.entry) ?? ClusterSecret.random()
         )
     }
@@ -20,7 +21,7 @@ extension ClusterIdentity {
         switch (fileSecret, secret.hasPrefix(Self.filePrefix)) {
         case (nil, false): return self
         case (let text?, true) where Self.entry(text) == secret:
-            return ClusterIdentity(name: name, shardCount: shardCount, secret: text)
+            return ClusterIdentity(name: name, shardCount: shardCount, hashTags: hashTags, secret: text)
         case (_?, true): fault = "has another secret: copy the --cluster-secret-file of its other nodes"
         case (nil, true): fault = "has its secret in a file: add --cluster-secret-file FILE"
         case (_?, false):

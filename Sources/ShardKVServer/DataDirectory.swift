@@ -4,6 +4,7 @@ import Glibc
 import KVCore
 import KVDiskLog
 import KVNode
+import KVSharding
 import KVStorage
 import KVEventLoop
 import Logging
@@ -27,13 +28,13 @@ struct DataDirectory: Sendable {
         cluster: String,
         node: String,
         pool: MemoryPool,
-        shardCount: Int,
+        routing: KeyRouting,
         _ logger: Logger
     ) throws(StartFailure) -> DataDirectory {
         do throws(LogError) {
             let disk = try disk(path)
             let recovery = try Recovery(disk: disk, identity: LogIdentity(cluster: cluster, node: node))
-            let found = try FoundRecords(recovery, pool: pool, shardCount: shardCount, now: SteadyClock().now)
+            let found = try FoundRecords(recovery, pool: pool, routing: routing, now: SteadyClock().now)
             let report = recovery.report
             let count = report.files.reduce(0) { $0 + $1.records }
             logger.info("read \(count) records from \(path)")

@@ -22,10 +22,14 @@ package actor MapPublisher {
     package init(_ membership: Membership) { self.membership = membership }
 
     /// - Parameter isChange: the file was changed while this server followed it.
-    package func publish(_ map: ShardMap, isChange: Bool, shardCount: Int) async throws(RegistryError) -> Outcome {
-        if map.numShards != shardCount {
+    package func publish(_ map: ShardMap, isChange: Bool, routing: KeyRouting) async throws(RegistryError) -> Outcome {
+        if map.hashTags != routing.hashTags {
+            let state = "hashTags is \(map.hashTags), and the cluster began with \(routing.hashTags)"
+            return .refused("\(state), which never changes: restore a backup into a new cluster")
+        }
+        if map.numShards != routing.shardCount {
             return .refused(
-                "numShards is \(map.numShards), and the cluster has \(shardCount) shards, which never changes: write the data to a new cluster"
+                "numShards is \(map.numShards), and the cluster has \(routing.shardCount) shards, which never changes: write the data to a new cluster"
             )
         }
         while true {

@@ -40,17 +40,19 @@ package struct Membership: Sendable {
     }
 
     /// The cluster's identity, which its first server writes.
-    package func identity(shardCount: Int?, fileSecret: String? = nil) async throws(RegistryError) -> ClusterIdentity {
+    package func identity(routing: KeyRouting?, fileSecret: String? = nil) async throws(RegistryError)
+        -> ClusterIdentity
+    {
         while true {
             let entry = try await entry("cluster")
             if let entry {
                 guard let identity = ClusterIdentity(json: entry.value) else { throw damaged("cluster") }
                 return identity
             }
-            guard let shardCount else {
+            guard let routing else {
                 throw RegistryError(.unusable, "\(registry.location) has no cluster: give the servers' --registry")
             }
-            let identity = ClusterIdentity(shardCount: shardCount, fileSecret: fileSecret)
+            let identity = ClusterIdentity(routing: routing, fileSecret: fileSecret)
             _ = try await registry.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
         }
     }

@@ -122,11 +122,11 @@ package final class NodeServer: Sendable {
         let peerCredentials = configuration.security.isMapSecure ? configuration.security.peerCredentials : nil
         let peerTLS = peerCredentials.map { TLSOptions(credentials: $0, serverName: .node) }
         let admission = try await membership.seekAdmission(map: map, tls: peerTLS)
-        let identity = try await membership.identity(shardCount: map?.numShards, fileSecret: configuration.fileSecret)
+        let identity = try await membership.identity(routing: map?.routing, fileSecret: configuration.fileSecret)
             .unlocked(by: configuration.fileSecret)
         var mapError = fault ?? ""
         if let map {
-            switch try await publisher.publish(map, isChange: false, shardCount: identity.shardCount) {
+            switch try await publisher.publish(map, isChange: false, routing: identity.routing) {
             case .inForce: break
             case .isOld(let why): logger.notice("\(configuration.shardMapPath) has no effect: \(why)")
             case .refused(let why): mapError = why
@@ -207,7 +207,7 @@ package final class NodeServer: Sendable {
                 cluster: cluster.name,
                 node: configuration.node,
                 pool: pool,
-                shardCount: cluster.shardCount,
+                routing: cluster.routing,
                 logger
             )
         } catch { throw RegistryError(.unusable, error.message) }
@@ -410,7 +410,7 @@ package final class NodeServer: Sendable {
     private func publish(_ map: ShardMap) async {
         while !Task.isCancelled {
             do throws(RegistryError) {
-                switch try await publisher.publish(map, isChange: true, shardCount: node.shardCount) {
+                switch try await publisher.publish(map, isChange: true, routing: node.cluster.routing) {
                 case .inForce:
                     node.setMapError("")
                     logger.info("the new shard map is in force")

@@ -25,6 +25,7 @@ import Testing
                 merged[Int(RoutingHash.fnv1(key)) % 3].merge(record, now: 100)
                 record.value.withUnsafeBytes {
                     loader.add(
+                        to: Int(RoutingHash.fnv1(key)) % 3,
                         key: key,
                         value: $0,
                         version: record.version,
@@ -63,7 +64,7 @@ import Testing
             var loader = BulkLoader(stores: [store], pool: pool, now: 0)
             for number in 0..<20_000 {
                 withUnsafeBytes(of: number) {
-                    loader.add(key: $0, value: $0, version: Version(rawValue: 1), expiresAt: 0, kind: .live)
+                    loader.add(to: 0, key: $0, value: $0, version: Version(rawValue: 1), expiresAt: 0, kind: .live)
                 }
             }
             loader.finish()
@@ -80,7 +81,7 @@ import Testing
             [UInt8](repeating: 1, count: 1000).withUnsafeBytes { bytes in
                 var limit = rlimit(rlim_cur: 1, rlim_max: 1)
                 setrlimit(Int32(RLIMIT_AS.rawValue), &limit)
-                loader.add(key: bytes, value: bytes, version: Version(rawValue: 1), expiresAt: 0, kind: .live)
+                loader.add(to: 0, key: bytes, value: bytes, version: Version(rawValue: 1), expiresAt: 0, kind: .live)
             }
             _exit(loader.isComplete ? 1 : 0)
         }

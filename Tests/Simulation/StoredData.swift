@@ -30,7 +30,7 @@ struct StoredData {
         found = try FoundRecords(
             recovery,
             pool: pool,
-            shardCount: cluster.shardCount,
+            routing: cluster.routing,
             bucketCount: SimulatedProcess.bucketCount,
             now: now
         )

@@ -19,9 +19,16 @@ package struct FoundRecords: Sendable {
     ///   - pool: the node's.
     ///   - bucketCount: as the node's.
     ///   - now: the steady clock.
-    package init(_ recovery: Recovery, pool: MemoryPool, shardCount: Int, bucketCount: Int? = nil, now: MonotonicTime)
+    package init(
+        _ recovery: Recovery,
+        pool: MemoryPool,
+        routing: KeyRouting,
+        bucketCount: Int? = nil,
+        now: MonotonicTime
+    )
         throws(LogError)
     {
+        let shardCount = routing.shardCount
         let bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: shardCount)
         let stores = (1...shardCount).map { _ in
             ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
@@ -34,9 +41,10 @@ package struct FoundRecords: Sendable {
         var loader = BulkLoader(stores: stores, pool: pool, now: now.milliseconds)
         while loader.isComplete, !loader.isOverLimit,
             recovery.loadNext({ record in
-                let index = Int(RoutingHash.fnv1(record.key)) % shardCount
+                let index = routing.shard(of: record.key) - 1
                 newestVersions[index] = max(newestVersions[index], record.version)
                 loader.add(
+                    to: index,
                     key: record.key,
                     value: record.value,
                     version: record.version,

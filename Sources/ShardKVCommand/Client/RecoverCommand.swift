@@ -112,7 +112,7 @@ struct RecoverCommand: AsyncParsableCommand {
         let identity: ClusterIdentity
         do throws(RegistryError) {
             membership = try await Membership.join(openRegistry: registry.open, mapPath: path, map: map, node: name)
-            identity = try await membership.identity(shardCount: nil).unlocked(by: fileSecret)
+            identity = try await membership.identity(routing: nil).unlocked(by: fileSecret)
         } catch {
             throw CommandFailure(error.message)
         }

@@ -7,7 +7,7 @@ import ShardKVServer
 struct MapDestination {
     /// Empty = there is none.
     let path: String
-    let registry: (publisher: MapPublisher, shardCount: Int)?
+    let registry: (publisher: MapPublisher, routing: KeyRouting)?
 
     static func open(path: String, registry: RegistryOptions, _ map: ShardMap) async throws(CommandFailure)
         -> MapDestination
@@ -27,8 +27,8 @@ struct MapDestination {
                 map: map,
                 node: "an operator"
             )
-            let identity = try await membership.identity(shardCount: nil)
-            return MapDestination(path: path, registry: (MapPublisher(membership), identity.shardCount))
+            let identity = try await membership.identity(routing: nil)
+            return MapDestination(path: path, registry: (MapPublisher(membership), identity.routing))
         } catch { throw CommandFailure(error.message) }
     }
 
@@ -36,7 +36,7 @@ struct MapDestination {
         if let registry {
             let outcome: MapPublisher.Outcome
             do throws(RegistryError) {
-                outcome = try await registry.publisher.publish(map, isChange: true, shardCount: registry.shardCount)
+                outcome = try await registry.publisher.publish(map, isChange: true, routing: registry.routing)
             } catch { throw CommandFailure(error.message) }
             switch outcome {
             case .inForce: break
