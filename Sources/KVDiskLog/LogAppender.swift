@@ -45,10 +45,25 @@ package final class LogAppender: Sendable {
         let header = RecordHeader(record)
         return queue.withLock { queue in
             while queue.current?.append(header, key: record.key, value: record.value) != true {
-                beginFrame(&queue, for: header)
+                beginFrame(&queue, for: header.maxRecordBytes)
             }
             queue.ordinal += 1
             return queue.ordinal
+        }
+    }
+
+    /// Copies records into one frame, so that the disk has all of them or none. Otherwise as `append`.
+    package func append(together records: [LogRecord]) {
+        if records.contains(where: { $0.kind == .live }), !signals.takesLiveRecords.load(ordering: .relaxed) {
+            signals.losses.add(1, ordering: .relaxed)
+            return
+        }
+        // A frame counts its padding before each record.
+        let bytes = records.reduce(0) { $0 + RecordHeader($1).maxRecordBytes + 8 }
+        queue.withLock { queue in
+            if bytes > queue.current.map({ $0.capacity - $0.size }) ?? 0 { beginFrame(&queue, for: bytes) }
+            for record in records { queue.current?.append(RecordHeader(record), key: record.key, value: record.value) }
+            queue.ordinal += UInt64(records.count)
         }
     }
 
@@ -61,7 +76,7 @@ package final class LogAppender: Sendable {
         return ordinal <= durable ? .durable : .pending
     }
 
-    private func beginFrame(_ queue: inout Queue, for header: RecordHeader) {
+    private func beginFrame(_ queue: inout Queue, for bytes: Int) {
         // Compared before the present frame is added: one record may be larger than the limit.
         let isBehind = signals.bufferedBytes.load(ordering: .relaxed) > signals.maxBufferedBytes
         closeFrame(&queue)
@@ -69,7 +84,7 @@ package final class LogAppender: Sendable {
             for frame in queue.full { lose(frame, &queue) }
             queue.full = []
         }
-        let capacity = FrameHeader.size + header.maxRecordBytes
+        let capacity = FrameHeader.size + bytes
         if capacity <= signals.frameBytes {
             queue.current = queue.spare.popLast() ?? Frame(capacity: signals.frameBytes, owner: self)
         } else {

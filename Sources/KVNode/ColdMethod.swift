@@ -78,14 +78,14 @@ struct ColdMethod: Sendable {
         },
     ]
 
-    /// The methods that `NodeHandler` answers in batches.
-    private static let hot: Set<Method> = [.get, .set, .delete, .replicateSet, .passOn, .store]
+    /// The methods that `NodeHandler` answers in batches, beside the writes.
+    private static let hot: Set<Method> = [.get, .replicateSet, .store]
 
     /// The handler of every method of the generated service descriptors that is not of the hot path. A method without
     /// one is answered with UNIMPLEMENTED.
     static func table() -> [Method: ColdMethod] {
         var table: [Method: ColdMethod] = [:]
-        for (method, name) in Method.all where !hot.contains(method) {
+        for (method, name) in Method.all where !hot.contains(method) && method.writeRequest == nil {
             table[method] = byName[name]
         }
         return table

@@ -116,7 +116,7 @@ package final class Node: Sendable {
             log: self.log,
             ablations: ablations,
             seed: Self.randomNumber(0, of: process),
-            shardCount: cluster.shardCount,
+            routing: cluster.routing,
             limits: limits
         )
         settings.clockOffset.set(wall: environment.wall, at: startedAt)

@@ -39,19 +39,13 @@ package final class ResponseFrames {
         finish(requestID, frame, payloadBytes: packed, output)
     }
 
-    /// The answer to a Set or a Delete.
-    package func mutation(
-        _ requestID: UInt32,
-        isConditionFailed: Bool = false,
-        version: Version = .none,
-        to output: OutputBuffer
-    ) {
-        if !isConditionFailed && version.isNone {
-            return finish(requestID, output.reserve(FrameHeader.byteCount), payloadBytes: 0, output)
+    /// An answer that protobuf-c has packed before, such as a write's result.
+    package func response(_ requestID: UInt32, encoded payload: UnsafeRawBufferPointer, to output: OutputBuffer) {
+        let frame = output.reserve(FrameHeader.byteCount + payload.count)
+        if let source = payload.baseAddress {
+            (frame + FrameHeader.byteCount).copyMemory(from: source, byteCount: payload.count)
         }
-        let response = MutationResponse(isConditionFailed: isConditionFailed, version: version)
-        let frame = output.reserve(FrameHeader.byteCount + response.maxEncodedBytes)
-        finish(requestID, frame, payloadBytes: response.encode(to: frame + FrameHeader.byteCount), output)
+        finish(requestID, frame, payloadBytes: payload.count, output)
     }
 
     package func response(_ requestID: UInt32, _ message: some Message, to output: OutputBuffer) {

@@ -32,6 +32,10 @@ extension Logger {
         case .registryBack: notice("the registry works again")
         case .diskFails(let reason):
             error("some records do not reach the disk; the node continues in memory: \(reason)")
+        case .memoryFull(let limitBytes):
+            warning(
+                "the memory limit of \(limitBytes) bytes is reached, so writes that need more are refused: delete keys, raise --max-memory or add a node"
+            )
         case .diskWell: notice("the disk has all records again")
         }
     }

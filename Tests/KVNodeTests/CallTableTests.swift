@@ -41,6 +41,12 @@ import Testing
 
     /// Clients whose calls arrive in any order and more than once, and whose clocks go back and forth.
     private struct Traffic {
+        nonisolated(unsafe) static let responses = {
+            let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: 200, alignment: 1)
+            bytes.copyBytes(from: 0..<200)
+            return UnsafeRawBufferPointer(bytes)
+        }()
+
         var random: SeededRandom
         let clientCount: Int
         var series: [UInt64: CallSeries] = [:]
@@ -64,9 +70,9 @@ import Testing
         }
 
         mutating func result() -> CallResult {
-            let isFailed = random.chance(0.3)
-            let current = isFailed ? Version(rawValue: random.next()) : .none
-            return CallResult(version: Version(rawValue: now), current: current, isConditionFailed: isFailed)
+            let start = random.number(0...100)
+            let response = Self.responses[start..<start + (random.chance(0.3) ? random.number(1...100) : 0)]
+            return CallResult(version: Version(rawValue: now), response: UnsafeRawBufferPointer(rebasing: response))
         }
     }
 

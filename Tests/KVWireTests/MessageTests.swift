@@ -115,7 +115,9 @@ struct MessageTests {
             frames.get(1, value: $0, wasFound: true, ttlMillisecondsRemaining: 8, version: version, to: output)
         }
         frames.get(2, value: nil, wasFound: false, to: output)
-        frames.mutation(3, isConditionFailed: true, version: version, to: output)
+        MutationResponse(isConditionFailed: true, version: version).encoded().withUnsafeBytes {
+            frames.response(3, encoded: $0, to: output)
+        }
         frames.response(4, StoreResponse(positions: [1]), to: output)
         let messages: [any Message] = [
             GetResponse(value: Self.everyByte, wasFound: true, ttlMillisecondsRemaining: 8, version: version),

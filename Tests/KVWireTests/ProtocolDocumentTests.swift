@@ -23,7 +23,7 @@ struct ProtocolDocumentTests {
             for request in requests {
                 if request.method == .set, let set = decoder.set(request.payload) {
                     values[Array(set.pointee.key.view)] = Array(set.pointee.value.view)
-                    writer.mutation(request.requestID, to: output)
+                    writer.response(request.requestID, MutationResponse(), to: output)
                     // The document's client waits for that before it goes on.
                     writer.load = 0
                 } else if let get = decoder.get(request.payload), !get.pointee.key.view.isEmpty {

@@ -112,7 +112,7 @@ final class EchoHandler: RequestHandler {
             }
         case .set:
             if decoder.set(request.payload) != nil {
-                writer.mutation(request.requestID, to: output)
+                writer.response(request.requestID, MutationResponse(), to: output)
                 return true
             }
         default:

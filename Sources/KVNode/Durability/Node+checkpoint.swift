@@ -56,6 +56,8 @@ extension Node {
             do throws(DiskError) {
                 if try !advance(&run!, log) { return true }
                 log.records.setNote(NodeNote.horizons, to: NodeNote.bytes(horizons(log)))
+                // An entry of which the checkpoint has a part is whole in the log once its shard's lock is free.
+                for shard in 1...shardCount { withStream(shard) { _ in } }
                 try run!.files.finish()
                 log.checkpointEnded(run!.number, isComplete: true)
             } catch {

@@ -1,5 +1,6 @@
 package import KVRegistry
 package import KVSharding
+import KVCore
 import KVStorage
 import KVWire
 import Synchronization
@@ -21,8 +22,17 @@ extension Node {
     package func tick() {
         step(.tick)
         tickStreams()
+        if !hasRoom { reportFullMemory() }
         log?.noteClocks(now: environment.now, wall: environment.wall)
         upkeep.othersUnflushed.store(replication.withLock { $0.longestUnflushed }, ordering: .relaxed)
+    }
+
+    /// Tells the operator, at most once a minute.
+    func reportFullMemory() {
+        let now = environment.now
+        guard now >= upkeep.nextMemoryReport.load(ordering: .relaxed) else { return }
+        upkeep.nextMemoryReport.store(now + 60_000, ordering: .relaxed)
+        report(.memoryFull(limitBytes: pool.limitBytes))
     }
 
     /// The shard map in force; nil before the first.

@@ -119,4 +119,5 @@ package enum ReplicationEvent: Sendable, Hashable {
     /// Not all records get to this node's disk; the reason is the system's.
     case diskFails(String)
     case diskWell
+    case memoryFull(limitBytes: Int)
 }

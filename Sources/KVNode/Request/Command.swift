@@ -16,6 +16,8 @@ enum Command {
     /// A Set, ReplicateSet or PassOn.
     case set(UnsafeMutablePointer<Kv__SetRequest>, Target)
     case delete(UnsafeMutablePointer<Kv__DeleteRequest>, Target)
+    /// Any other write: decoded when it is executed.
+    case write
     case store(UnsafeMutablePointer<Kv__StoreRequest>)
     /// Not of the hot path: decoded when its turn comes.
     case cold
@@ -25,7 +27,7 @@ enum Command {
     var target: Target? {
         switch self {
         case .get(_, let target), .set(_, let target), .delete(_, let target): target
-        case .store, .cold, .refused: nil
+        case .write, .store, .cold, .refused: nil
         }
     }
 }

@@ -1,5 +1,6 @@
 import CKeyValueProto
 import KVCore
+import KVSharding
 import KVStorage
 import KVWire
 import Synchronization
@@ -41,7 +42,7 @@ extension NodeHandler {
             guard let delete = decoder.delete(request.payload) else { return .refused(.malformed) }
             return locate(delete.pointee.key.view) { .delete(delete, $0) }
         case .store: return decoder.store(request.payload).map { .store($0) } ?? .refused(.malformed)
-        default: return .cold
+        default: return request.method.writeRequest == nil ? .cold : .write
         }
     }
 
@@ -51,8 +52,7 @@ extension NodeHandler {
         if key.isEmpty { return .refused(.emptyKey) }
         if key.count > limits.maxKeyBytes { return .refused(.longKey(bytes: key.count)) }
         let place = KeyPlace(key, pool)
-        let shard =
-            Int(UInt32(truncatingIfNeeded: place.fingerprint) % UInt32(truncatingIfNeeded: table.shardCount)) + 1
+        let shard = routing.shard(of: key, fingerprint: place.fingerprint)
         guard let store = table.store(shard) else { return .refused(.notHosted(shard: shard)) }
         let stripe = store._withUnsafeGuaranteedRef { $0.stripe(place.hash) }
         stripe.prefetch()

@@ -22,7 +22,8 @@ extension NodeHandler {
         switch commands[index] {
         case .get(let get, let target): refusal = read(get, at: target, exchange)
         case .set(let set, let target): refusal = self.set(set, at: target, exchange)
-        case .delete(let delete, let target): refusal = self.delete(delete, at: target, exchange)
+        case .delete(let delete, _): refusal = write(DeleteRequest(delete.pointee), exchange)
+        case .write: refusal = write(exchange)
         case .store(let store): refusal = receive(store, exchange)
         case .refused(let found): refusal = found
         case .cold:
@@ -44,7 +45,12 @@ extension NodeHandler {
             guard let other = forward(exchange.request.pointee, of: shard, now: exchange.now) else { return }
             refusal = other
         }
-        let error = refusal.error(method: exchange.request.pointee.method, node: node)
+        var error = refusal.error(method: exchange.request.pointee.method, node: node)
+        if case .severalShards = refusal, let request = try? TransactRequest(decoding: exchange.request.pointee.payload)
+        {
+            error.message = request.explainShards(rules)
+        }
+        if case .memoryFull = refusal { node.reportFullMemory() }
         meter.fail(exchange.request.pointee.method, error.code)
         frames.error(exchange.id, error, to: exchange.output)
     }
@@ -67,7 +73,7 @@ extension NodeHandler {
 
     // MARK: Requests for the primary
 
-    /// Hands a Get, Set, Delete or GetShardContents to the forwarder.
+    /// Hands a Get, a write or GetShardContents to the forwarder.
     /// - Parameter answerBytes: the size that its answer will probably have.
     @inline(never)
     func forward(_ request: RequestFrame, of shard: Int, answerBytes: Int = 0, now: MonotonicTime) -> Refusal? {
@@ -90,11 +96,14 @@ extension NodeHandler {
                 var get = try GetRequest(decoding: request.payload)
                 get.view = View.Number.unknown
                 forwarder.read(get, for: caller())
-            case .set: forwarder.write(try SetRequest(decoding: request.payload), for: caller())
-            case .delete: forwarder.write(try DeleteRequest(decoding: request.payload), for: caller())
             case .getShardContents:
                 forwarder.read(try GetShardContentsRequest(decoding: request.payload), for: caller())
-            default: return .notHosted(shard: shard)
+            default:
+                guard request.method != .passOn, let type = request.method.writeRequest else {
+                    return .notHosted(shard: shard)
+                }
+                let write = try type.init(decoding: request.payload)
+                forwarder.write(write, for: caller())
             }
             return nil
         } catch { return .malformed }

@@ -112,10 +112,8 @@ extension NodeHandler {
             connection: nil,
             bytes: request.count
         )
-        if method == .delete, let delete = try? DeleteRequest(decoding: request) {
-            node.forwarder.write(delete, repeating: answer.namedCall, for: caller)
-        } else if let set = try? SetRequest(decoding: request) {
-            node.forwarder.write(set, repeating: answer.namedCall, for: caller)
+        if let write = try? method.writeRequest?.init(decoding: request) {
+            node.forwarder.write(write, repeating: answer.namedCall, for: caller)
         } else {
             address.send(.inDoubt(cause.message, mayRepeat: false, view: cause.view))
         }

@@ -3,68 +3,93 @@ import KVCore
 import KVDiskLog
 import KVWire
 
-/// Has a Set or a Delete executed by its shard's stream, and holds the answer until that is committed (S1, S4).
+/// Has a write executed by its shard's stream, and holds the answer until that is committed (S1, S4).
 extension NodeHandler {
-    /// What a write asks for beside its effect.
+    /// The fields that all writes have.
     private struct Options {
         var view: UInt64
+        var call: CallID
         var durability: DurabilityLevel
-        var withVersion = false
     }
 
+    var rules: RequestRules { RequestRules(limits: limits, routing: routing) }
+
+    /// The usual Set reads nothing, so it goes from the request's bytes straight into the table.
     func set(_ set: UnsafePointer<Kv__SetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
-        var write = Write(
-            record: StreamEntry.Record(key: set.pointee.key.view, value: set.pointee.value.view, kind: .live),
+        let method = exchange.request.pointee.method
+        guard set.pointee.condition == nil,
+            set.pointee.with_version | set.pointee.with_old_value | set.pointee.keep_ttl == 0
+        else { return method == .set ? write(SetRequest(set.pointee), exchange) : .invalid(.notReplicable) }
+        let plain = PlainSet(
+            key: set.pointee.key.view,
+            value: set.pointee.value.view,
             place: target.place,
-            ttlMilliseconds: set.pointee.ttl_ms,
-            call: CallID(set.pointee.call),
-            ifVersion: Version(set.pointee.condition),
-            ifAbsent: set.pointee.condition?.pointee.test_case == KV__CONDITION__TEST_ABSENT,
-            isWitnessed: exchange.request.pointee.method == .passOn
+            ttlMilliseconds: set.pointee.ttl_ms
         )
         let options = Options(
             view: set.pointee.view,
-            durability: DurabilityLevel(set.pointee.durability),
-            withVersion: set.pointee.with_version != 0
+            call: CallID(set.pointee.call),
+            durability: DurabilityLevel(set.pointee.durability)
         )
-        if exchange.request.pointee.method == .replicateSet {
-            return replicate(write, options, of: target.shard, exchange)
+        if method == .replicateSet { return replicate(plain, options, of: target.shard, exchange) }
+        return execute(options, of: target.shard, exchange) { stream, write, context in
+            stream.execute(plain, as: write, context) { frames.response(exchange.id, encoded: $0, to: exchange.output) }
         }
-        return execute(&write, options, of: target.shard, exchange)
     }
 
-    func delete(_ delete: UnsafePointer<Kv__DeleteRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
+    /// Decodes and executes a write of any method.
+    @inline(never)
+    func write(_ exchange: Exchange) -> Refusal? {
+        let frame = exchange.request.pointee
+        guard let request = try? frame.method.writeRequest?.init(decoding: frame.payload) else { return .malformed }
+        return write(request, exchange)
+    }
+
+    @inline(never)
+    func write(_ request: some WriteRequest, _ exchange: Exchange) -> Refusal? {
+        do throws(Refusal) { try request.check(rules) } catch { return error }
+        let shard = rules.shard(of: request.key)
+        guard table.store(shard) != nil else { return .notHosted(shard: shard) }
+        let options = Options(view: request.view, call: request.call, durability: request.durability)
+        return execute(options, of: shard, exchange) { stream, write, context in
+            stream.execute(request, as: write, context) {
+                frames.response(exchange.id, encoded: $0, to: exchange.output)
+            }
+        }
+    }
+
+    @inline(__always)
+    private func execute(
+        _ options: Options,
+        of shard: Int,
+        _ exchange: Exchange,
+        _ body: (inout ShardStream, Write, StreamContext) -> ShardStream.Execution
+    ) -> Refusal? {
         var write = Write(
-            record: StreamEntry.Record(key: delete.pointee.key.view),
-            place: target.place,
-            call: CallID(delete.pointee.call),
-            ifVersion: Version(delete.pointee.condition)
+            call: options.call,
+            isDurable: isDurable(options.durability),
+            isWitnessed: exchange.request.pointee.method == .passOn,
+            isNamedHere: options.call.isNone
         )
-        let options = Options(view: delete.pointee.view, durability: DurabilityLevel(delete.pointee.durability))
-        return execute(&write, options, of: target.shard, exchange)
-    }
-
-    private func execute(_ write: inout Write, _ options: Options, of shard: Int, _ exchange: Exchange) -> Refusal? {
-        write.isDurable = isDurable(options.durability)
         let need: HeldAnswers.Need = write.isDurable ? .disks : .members
-        let (isNamedHere, context) = (write.call.isNone, context(exchange.now))
+        let (context, start) = (context(exchange.now), exchange.output.count)
         // The generation of the replica that has to hold the answer; nil = it leaves at once.
         var holder: UInt64?
         let execution = withStream(shard) { stream -> ShardStream.Execution in
             guard held.pointee.bytes(of: shard, need) < stream.settings.shareBytes else { return .refused(.overloaded) }
-            if isNamedHere {
-                write.isNamedHere = true
+            if write.isNamedHere {
                 let began = max(stream.settings.wall(at: context.now).milliseconds, stream.calls.floor &+ 1)
                 write.call = held.pointee.nameCall(of: shard, need, began: began)
             }
-            let execution = stream.execute(write, diskRefusal: diskRefusal(write, options, in: stream), context)
-            guard case .done(let result, let isRepeated) = execution else { return execution }
-            guard write.isDurable || result.version > stream.acknowledged,
+            write.diskRefusal = diskRefusal(options.durability, exchange.request.pointee.method, in: stream)
+            let execution = body(&stream, write, context)
+            guard case .done(let version, let isRepeated) = execution else { return execution }
+            guard write.isDurable || version > stream.acknowledged,
                 stream.keeps(isRepeated ? .holdRetry : .holdWrite)
             else { return execution }
             holder = stream.generation
             stream.loops.waiting |= loopBit
-            if write.isDurable { stream.wantFlush(through: result.version) }
+            if write.isDurable { stream.wantFlush(through: version) }
             return execution
         }
         switch execution {
@@ -73,21 +98,17 @@ extension NodeHandler {
         case .refused(.notReady) where exchange.request.pointee.isRouted:
             return forward(exchange.request.pointee, of: shard, now: exchange.now)
         case .refused(let refusal): return refusal
-        case .done(let result, _):
-            let (output, start) = (exchange.output, exchange.output.count)
-            let version = result.isConditionFailed ? result.current : options.withVersion ? result.version : .none
-            frames.mutation(exchange.id, isConditionFailed: result.isConditionFailed, version: version, to: output)
+        case .done(let version, _):
             guard let holder else { return nil }
-            let named = isNamedHere ? write.call : .none
             hold(
                 exchange.request.pointee,
                 from: start,
-                in: output,
+                in: exchange.output,
                 of: shard,
                 holder,
-                until: result.version,
+                until: version,
                 need,
-                named: named,
+                named: write.isNamedHere ? write.call : .none,
                 now: exchange.now
             )
             return nil
@@ -96,17 +117,18 @@ extension NodeHandler {
 
     /// S10: the primary executes a replicated Set, and each other replica witnesses it. Both answer at once.
     @inline(never)
-    private func replicate(_ write: Write, _ options: Options, of shard: Int, _ exchange: Exchange) -> Refusal? {
-        guard !write.call.isNone, !write.ifAbsent, write.ifVersion.isNone, !options.withVersion else {
-            return .notReplicable
-        }
-        let context = context(exchange.now)
+    private func replicate(_ set: PlainSet, _ options: Options, of shard: Int, _ exchange: Exchange) -> Refusal? {
+        guard !options.call.isNone else { return .invalid(.notReplicable) }
+        let (write, context) = (Write(call: options.call), context(exchange.now))
         let isTaken = withStream(shard) { stream in
-            guard !isDurable(options.durability), diskRefusal(write, options, in: stream) == nil else { return false }
-            guard stream.role.isPrimary else { return stream.witness(write, view: options.view, context) }
-            guard options.view == stream.view, case .done(let result, let isRepeated) = stream.execute(write, context)
+            guard !isDurable(options.durability), diskRefusal(options.durability, .set, in: stream) == nil,
+                !stream.awaitsSeveralKeys
             else { return false }
-            return !isRepeated || result.version <= stream.acknowledged
+            guard stream.role.isPrimary else { return stream.witness(set, as: write, view: options.view, context) }
+            guard options.view == stream.view,
+                case .done(let version, let isRepeated) = stream.execute(set, as: write, context)
+            else { return false }
+            return !isRepeated || version <= stream.acknowledged
         }
         frames.response(exchange.id, ReplicateSetResponse(isTaken: isTaken), to: exchange.output)
         return nil
@@ -126,25 +148,17 @@ extension NodeHandler {
 
     /// Why the disks cannot give a write the level `logged` or `durable` now.
     @inline(__always)
-    private func diskRefusal(_ write: Write, _ options: Options, in stream: borrowing ShardStream) -> Refusal? {
-        if case .logged = options.durability {} else if !write.isDurable { return nil }
+    private func diskRefusal(_ level: DurabilityLevel, _ method: Method, in stream: borrowing ShardStream) -> Refusal? {
+        let isDurable = isDurable(level)
+        if case .logged = level {} else if !isDurable { return nil }
         guard let log = node.log, stream.publication?.withoutDisk.isEmpty ?? true else {
             return .noDisk(shard: stream.shard)
         }
-        guard write.isDurable else { return nil }
+        guard isDurable else { return nil }
         let state = log.records.state
-        if !(write.record.kind == .live ? state.takesLiveRecords : state.takesTombstones) || node.isDiskStalled(log) {
+        if !(method == .delete ? state.takesTombstones : state.takesLiveRecords) || node.isDiskStalled(log) {
             return .diskFails
         }
         return stream.publication?.withFailingDisk.isEmpty ?? true ? nil : .noDisk(shard: stream.shard)
-    }
-}
-
-extension Version {
-    /// The version that a condition names, or `.none`.
-    fileprivate init(_ condition: UnsafeMutablePointer<Kv__Condition>?) {
-        self.init(
-            rawValue: condition?.pointee.test_case == KV__CONDITION__TEST_VERSION ? condition!.pointee.version : 0
-        )
     }
 }

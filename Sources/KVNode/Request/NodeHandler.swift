@@ -5,7 +5,7 @@ import KVStorage
 package import KVWire
 import Synchronization
 
-/// Answers the requests that one thread reads: Gets, Sets and Deletes in batches, all others in turns.
+/// Answers the requests that one thread reads: Gets and writes in batches, all others in turns.
 ///
 /// A batch goes through the files beside this one: `+decode`, `+dispatch`, then `+read`, `+write` or `+store`, and at
 /// the end of the event loop's pass `+pass`. That way allocates nothing for a request.
@@ -16,6 +16,7 @@ package final class NodeHandler: RequestHandler {
     let table: ShardTable
     let pool: MemoryPool
     let limits: Limits
+    let routing: KeyRouting
     let longestCall: UInt64
     let isDurableByDefault: Bool
 
@@ -62,6 +63,7 @@ package final class NodeHandler: RequestHandler {
         self.node = node
         self.answers = answers
         (table, pool, limits, longestCall) = (node.table, node.pool, node.limits, node.times.longestCall)
+        routing = node.cluster.routing
         (index, inbox) = node.inboxes.add(answers)
         loopBit = LoopSignals.bit(ofLoop: index)
         meter = node.info.makeMeter { [environment = node.environment] in environment.stopwatch }

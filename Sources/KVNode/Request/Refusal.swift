@@ -5,15 +5,30 @@ import KVWire
 
 /// Why a request is refused. The sender must correct it or send it elsewhere. The value is small, because it is made on
 /// the hot path. Its message is built only for the answer.
-enum Refusal {
+enum Refusal: Error {
+    /// A request that no state of the cluster makes right.
+    enum Mistake: String {
+        case notReplicable = "a replicated Set needs a call id, and has no condition and no options: use Set"
+        case emptyCondition = "the condition says nothing: set absent, present, a version above 0, or a value"
+        case lockWithoutOwnerOrEnd = "a lock needs an owner that is not empty, and a time to live above 0"
+        case emptyTransaction = "the transaction has no check and no operation"
+        case longTransaction = "too many checks or operations (limit 128 for each list): split the transaction"
+        case emptyOperation = "an operation of the transaction has no request"
+        case operationWithCall = "an operation has a call id or a durability: give them to the transaction"
+    }
+
     case malformed
     case unknownMethod
     case emptyKey
     case longKey(bytes: Int)
     case longValue(bytes: Int)
     case negativeTimeToLive(milliseconds: Int64)
-    /// A ReplicateSet that only the primary could answer.
-    case notReplicable
+    case invalid(Mistake)
+    case severalShards
+    case longResult(bytes: Int)
+    case longEntry(bytes: Int)
+    case notACounter
+    case overflow(counter: Int64)
     /// The call table cannot tell whether the call has taken effect, or its time is ahead (S5).
     case tooOld(floor: UInt64)
     /// The shard's number, which need not be one of the map's.
@@ -43,11 +58,24 @@ enum Refusal {
             RPCError(.invalidArgument, "value too large: \(bytes) bytes (limit \(node.limits.maxValueBytes))")
         case .negativeTimeToLive(let milliseconds):
             RPCError(.invalidArgument, "a negative time to live: \(milliseconds) ms")
-        case .notReplicable:
+        case .invalid(let mistake): RPCError(.invalidArgument, mistake.rawValue)
+        case .severalShards: RPCError(.invalidArgument, "a transaction's keys must be of one shard")
+        case .longResult(let bytes):
             RPCError(
-                .invalidArgument,
-                "a replicated Set needs a call id, and has no condition or with_version: use Set"
+                .resourceExhausted,
+                "the write would return \(bytes) bytes of values (limit \(Draft.maxReturnedBytes)): read them with Get",
+                reason: .tooLarge
             )
+        case .longEntry(let bytes):
+            RPCError(
+                .resourceExhausted,
+                "the call would write and return \(bytes) bytes (limit \(node.table.settings.maxEntryBytes)): split it",
+                reason: .tooLarge
+            )
+        case .notACounter:
+            RPCError(.failedPrecondition, "the key's value is not a signed 64-bit integer in decimal digits")
+        case .overflow(let counter):
+            RPCError(.outOfRange, "the counter is \(counter), and the sum would not fit into a signed 64-bit integer")
         case .tooOld(let floor): Self.tooOld(floor: floor, node)
         case .notHosted(let shard):
             RPCError(

@@ -5,9 +5,12 @@ import KVCore
 struct CallResult: BitwiseCopyable, Equatable {
     /// The version of the write's entry.
     var version: Version
-    /// If the condition failed: the version of the key's value; `.none` = it had none.
-    var current = Version.none
-    var isConditionFailed = false
+    /// The encoded WriteResponse. One that a table returns holds until the table changes.
+    var response = UnsafeRawBufferPointer(start: nil, count: 0)
+
+    static func == (one: CallResult, other: CallResult) -> Bool {
+        one.version == other.version && one.response.elementsEqual(other.response)
+    }
 }
 
 /// The results of the calls that clients may still repeat (S5; RIFL, SOSP 2015).
@@ -24,7 +27,21 @@ struct CallTable: ~Copyable {
     private struct Outcome {
         var number: UInt64
         var began: UInt64
-        var result: CallResult
+        var version: Version
+        /// The outcome owns this memory.
+        var response: UnsafeMutableRawPointer?
+        var responseBytes: Int
+
+        var result: CallResult {
+            CallResult(version: version, response: UnsafeRawBufferPointer(start: response, count: responseBytes))
+        }
+
+        /// Frees the response, and returns its size.
+        @inline(__always)
+        func release() -> Int {
+            if response != nil { free(response) }
+            return responseBytes
+        }
     }
 
     /// A slot of the hash table. It owns the memory of its outcomes, which are in the order of their numbers.
@@ -53,12 +70,12 @@ struct CallTable: ~Copyable {
         }
     }
 
-    /// A line of a copy: an outcome, or what the table knows of a client if `version` is none.
+    /// A line of a copy: an outcome with its response behind it, or what the table knows of a client if `version` is
+    /// none.
     private struct Line: BitwiseCopyable {
         var call: CallID
         var version = Version.none
-        var current = Version.none
-        var isConditionFailed: UInt64 = 0
+        var responseBytes: UInt64 = 0
     }
 
     private(set) var floor: UInt64 = 0
@@ -74,7 +91,10 @@ struct CallTable: ~Copyable {
     init(seed: UInt64) { self.seed = seed }
 
     deinit {
-        for client in slots { free(client.outcomes) }
+        for client in slots {
+            for outcome in client.open { _ = outcome.release() }
+            free(client.outcomes)
+        }
         slots.deallocate()
     }
 
@@ -106,7 +126,14 @@ struct CallTable: ~Copyable {
             if outcomes[index].number == call.number { return }
             (outcomes + index + 1).moveInitialize(from: outcomes + index, count: end - index)
         }
-        (outcomes + index).initialize(to: Outcome(number: call.number, began: call.began, result: result))
+        let count = result.response.count
+        var outcome = Outcome(number: call.number, began: call.began, version: result.version, responseBytes: count)
+        if count > 0 {
+            guard let copy = malloc(count) else { fatalError("out of memory for a result of \(count) bytes") }
+            outcome.response = memcpy(copy, result.response.baseAddress!, count)
+            bytes += count
+        }
+        (outcomes + index).initialize(to: outcome)
         client.pointee.end += 1
     }
 
@@ -118,7 +145,11 @@ struct CallTable: ~Copyable {
         for index in slots.indices where slots[index].id != 0 {
             let open = slots[index].open
             slots[index].end = slots[index].first
-            for outcome in open where outcome.began > time {
+            for outcome in open {
+                guard outcome.began > time else {
+                    bytes -= outcome.release()
+                    continue
+                }
                 open[slots[index].end - slots[index].first] = outcome
                 slots[index].end += 1
             }
@@ -138,24 +169,26 @@ struct CallTable: ~Copyable {
 
     /// How many parts a copy needs if each is to have at most about `partBytes`.
     func partCount(partBytes: Int) -> Int {
-        1 + slots.reduce(clientCount) { $0 + $1.open.count } * MemoryLayout<Line>.size / partBytes
+        let line = MemoryLayout<Line>.size
+        return 1 + slots.reduce(clientCount * line) { $1.open.reduce($0) { $0 + line + $1.responseBytes } } / partBytes
     }
 
     /// One of `count` parts. The parts may be of different moments, if the recipient gets the stream meanwhile.
     func part(_ part: Int, of count: Int) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.append(bytesOf: floor)
-        func append(_ line: Line) {
+        func append(_ line: Line, _ response: UnsafeRawBufferPointer? = nil) {
             guard hash(line.call.client &+ line.call.number) % count == part else { return }
             bytes.append(bytesOf: line)
+            if let response { bytes += response }
         }
         for client in slots where client.id != 0 {
             var call = CallID(client: client.id, number: 0, firstOpen: client.firstOpen, began: client.newestBegan)
             append(Line(call: call))
             for outcome in client.open {
                 (call.number, call.began) = (outcome.number, outcome.began)
-                let (result, failed) = (outcome.result, UInt64(outcome.result.isConditionFailed ? 1 : 0))
-                append(Line(call: call, version: result.version, current: result.current, isConditionFailed: failed))
+                let line = Line(call: call, version: outcome.version, responseBytes: UInt64(outcome.responseBytes))
+                append(line, outcome.result.response)
             }
         }
         return bytes
@@ -163,16 +196,20 @@ struct CallTable: ~Copyable {
 
     /// Merges a part of another table. False = the bytes are malformed.
     mutating func merge(_ part: UnsafeRawBufferPointer) -> Bool {
-        guard part.count % MemoryLayout<Line>.size == 8 else { return false }
+        guard part.count >= 8 else { return false }
         raiseFloor(to: part.loadUnaligned(as: UInt64.self))
-        for offset in stride(from: 8, to: part.count, by: MemoryLayout<Line>.size) {
+        var offset = 8
+        while offset < part.count {
+            guard part.count - offset >= MemoryLayout<Line>.size else { return false }
             let line = part.loadUnaligned(fromByteOffset: offset, as: Line.self)
-            guard !line.call.isNone else { return false }
+            let start = offset + MemoryLayout<Line>.size
+            guard !line.call.isNone, line.responseBytes <= part.count - start else { return false }
+            offset = start + Int(line.responseBytes)
             if line.version.isNone {
                 _ = close(line.call.client, below: line.call.firstOpen, began: line.call.began)
             } else {
-                let isFailed = line.isConditionFailed != 0
-                note(line.call, CallResult(version: line.version, current: line.current, isConditionFailed: isFailed))
+                let response = UnsafeRawBufferPointer(rebasing: part[start..<offset])
+                note(line.call, CallResult(version: line.version, response: response))
             }
         }
         return true
@@ -194,6 +231,7 @@ struct CallTable: ~Copyable {
         while client.pointee.first < client.pointee.end,
             client.pointee.outcomes.unsafelyUnwrapped[client.pointee.first].number < firstOpen
         {
+            bytes -= client.pointee.outcomes.unsafelyUnwrapped[client.pointee.first].release()
             client.pointee.first += 1
         }
         return client

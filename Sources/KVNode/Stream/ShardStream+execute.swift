@@ -2,21 +2,25 @@ import KVCore
 import KVStorage
 import KVWire
 
-/// A Set or a Delete. Its bytes hold while it is executed.
+/// How a call is to be executed, whatever it does.
 struct Write {
-    /// Its deadline is not set yet.
-    var record: StreamEntry.Record
-    var place: KeyPlace
-    /// Not negative; 0 = never expires.
-    var ttlMilliseconds: Int64 = 0
     var call: CallID
-    var ifVersion = Version.none
-    var ifAbsent = false
     var isDurable = false
     /// S12: a witness has taken it, so it may be done already, and no limit refuses it.
     var isWitnessed = false
     /// This node has given it its id.
     var isNamedHere = false
+    /// Why the disks cannot give it its level of durability.
+    var diskRefusal: Refusal?
+}
+
+/// A Set that reads nothing, and has an empty result. Its bytes hold while it is executed.
+struct PlainSet {
+    var key: UnsafeRawBufferPointer
+    var value: UnsafeRawBufferPointer
+    var place: KeyPlace
+    /// Not negative; 0 = never expires.
+    var ttlMilliseconds: Int64
 }
 
 /// Times for call tables, in milliseconds.
@@ -31,72 +35,95 @@ enum CallTimes {
 
 /// The primary orders the writes (S1).
 extension ShardStream {
+    /// Takes a call's encoded response, which holds while it runs.
+    typealias Respond = (UnsafeRawBufferPointer) -> Void
+
     enum Execution {
-        /// - isRepeated: the call table had the result.
-        case done(CallResult, isRepeated: Bool)
+        /// The version of the call's entry, and whether the call table had it.
+        case done(Version, isRepeated: Bool)
         case refused(Refusal)
     }
 
-    /// Executes a write against the newest records, committed or not.
-    /// - Parameter diskRefusal: why the disks cannot give the write its level of durability.
+    /// Stores a value, and allocates nothing else.
     @inline(__always)
-    mutating func execute(_ write: Write, diskRefusal: Refusal? = nil, _ context: StreamContext) -> Execution {
+    mutating func execute(_ set: PlainSet, as write: Write, _ context: StreamContext, respond: Respond = { _ in })
+        -> Execution
+    {
         guard role.isPrimary, let store else { return .refused(.wrongView(shard: shard)) }
-        switch keeps(.callTable) ? calls.find(write.call) : .new {
-        case .known(let result): return .done(result, isRepeated: true)
-        case .tooOld: return .refused(.tooOld(floor: calls.floor))
-        case .new: break
-        }
-        if !write.isWitnessed, let refusal = refusal(of: write, context) ?? diskRefusal { return .refused(refusal) }
-
+        if let early = admit(write, context, respond) { return early }
+        if !write.isWitnessed, lacksRoom(for: set) { return .refused(.replicaFull(shard: shard)) }
         var header = nextHeader(call: write.call, flags: write.isDurable ? .durable : [])
-        var record: StreamEntry.Record? = write.record
-        if write.ttlMilliseconds > 0 {
-            let deadline = TimeToLive.deadline(ttlMilliseconds: write.ttlMilliseconds, now: context.now.milliseconds)
-            record?.deadline = min(deadline, TimeToLive.latest)
-        }
-        if write.record.kind != .live || write.ifAbsent || !write.ifVersion.isNone {
-            let (current, isExpired) = value(of: write.record.key, write.place, now: context.now)
-            if write.ifAbsent && !current.isNone || !write.ifVersion.isNone && write.ifVersion != current {
-                header.flags.insert(.conditionFailed)
-                header.current = current
-                // The result depends on the value's expiry, so the entry removes the value at all replicas.
-                record = isExpired ? StreamEntry.Record(key: write.record.key) : nil
-                if record == nil, !keeps(.entryForEveryWrite) {
-                    return .done(
-                        CallResult(version: last, current: current, isConditionFailed: true),
-                        isRepeated: false
-                    )
-                }
-            } else if write.record.kind != .live, current.isNone, !isExpired, !write.isDurable {
-                // A durable Delete writes its tombstone all the same: a disk may have dropped an earlier one.
-                record = nil
-            }
-        }
-
+        let deadline = StreamEntry.Record.deadline(ttlMilliseconds: set.ttlMilliseconds, now: context.now)
+        let record = StreamEntry.Record(key: set.key, value: set.value, deadline: deadline, kind: .live)
         if write.isDurable { noteDurableEntry() }
-        if let record {
-            guard
-                settings.put(
-                    record,
-                    header.version,
-                    in: store,
-                    at: write.place,
-                    ignoresLimit: write.isWitnessed,
-                    context
-                )
-            else { return .refused(.memoryFull) }
-            header.bytes += UInt32(record.bytes)
-        }
+        guard settings.put(record, header.version, in: store, at: set.place, ignoresLimit: write.isWitnessed, context)
+        else { return .refused(.memoryFull) }
+        header.bytes += UInt32(record.bytes)
         if !followers.isEmpty {
             let start = tail.append(count: Int(header.bytes))
             start.storeBytes(of: header, as: StreamEntry.Header.self)
-            record?.write(to: start + StreamEntry.headerBytes)
+            record.write(to: start + StreamEntry.headerBytes)
         }
-        note(header)
+        let empty = UnsafeRawBufferPointer(start: nil, count: 0)
+        note(header, result: empty)
         replicate()
-        let isFailed = header.flags.contains(.conditionFailed)
-        return .done(CallResult(version: last, current: header.current, isConditionFailed: isFailed), isRepeated: false)
+        respond(empty)
+        return .done(last, isRepeated: false)
+    }
+
+    /// Runs an operation against the newest records, committed or not. All that it writes becomes one entry.
+    mutating func execute(_ operation: some KeyOperation, as write: Write, _ context: StreamContext, respond: Respond)
+        -> Execution
+    {
+        guard role.isPrimary, let store else { return .refused(.wrongView(shard: shard)) }
+        if let early = admit(write, context, respond) { return early }
+        var header = nextHeader(call: write.call, flags: write.isDurable ? .durable : [])
+        var draft = Draft(
+            version: header.version,
+            isDurable: write.isDurable,
+            store: store,
+            pool: settings.pool,
+            maxBytes: settings.maxEntryBytes,
+            now: context.now
+        )
+        let (response, bytes): (MutationResponse, [UInt8])
+        do throws(Refusal) {
+            response = try operation.run(in: &draft)
+            if draft.items.count > 1 { header.flags.insert(.severalKeys) }
+            bytes = try draft.entry(header, result: response)
+        } catch { return .refused(error) }
+        if let refusal = refusal(of: draft, response) { return .refused(refusal) }
+        return bytes.withUnsafeBytes { bytes in
+            let entry = StreamEntry(start: bytes.baseAddress!)
+            if !response.isConditionFailed || keeps(.entryForEveryWrite) {
+                let (shift, isSingle) = (
+                    ClockShift(theirs: context.now.milliseconds, ours: context.now), draft.items.count == 1
+                )
+                apply(entry, shift: shift, ignoresLimit: !isSingle, context)
+                precondition(
+                    last == header.version || isSingle,
+                    "the system has no memory for the rest of a transaction"
+                )
+                guard last == header.version else { return .refused(.memoryFull) }
+                replicate()
+            }
+            respond(entry.result)
+            return .done(last, isRepeated: false)
+        }
+    }
+
+    /// What a write gets instead of being executed: its earlier result, or a refusal.
+    @inline(__always)
+    private func admit(_ write: Write, _ context: StreamContext, _ respond: Respond) -> Execution? {
+        switch keeps(.callTable) ? calls.find(write.call) : .new {
+        case .known(let result):
+            respond(result.response)
+            return .done(result.version, isRepeated: true)
+        case .tooOld: return .refused(.tooOld(floor: calls.floor))
+        case .new: break
+        }
+        guard !write.isWitnessed, let refusal = refusal(of: write, context) ?? write.diskRefusal else { return nil }
+        return .refused(refusal)
     }
 
     /// Why this replica takes no new call now.
@@ -107,9 +134,28 @@ extension ShardStream {
             return .tooOld(floor: calls.floor)
         }
         if !hasEnoughMembers { return .notReady(shard: shard) }
-        if role.isFull, write.record.kind == .live { return .replicaFull(shard: shard) }
         let hasRoomForCall = settings.hasRoomForCalls || write.isNamedHere || calls.hasRoom(for: write.call)
         return hasRoom && hasRoomForCall ? nil : .overloaded
+    }
+
+    /// Why there is no memory for what a call would write and return. The table itself judges a single record.
+    private func refusal(of draft: Draft, _ response: MutationResponse) -> Refusal? {
+        if !settings.hasRoomForCalls, !response.value.isEmpty || !response.results.isEmpty { return .overloaded }
+        let (growth, pool) = (draft.growth, settings.pool)
+        guard growth > 0 else { return nil }
+        if role.isFull { return .replicaFull(shard: shard) }
+        let fits = draft.items.count == 1 || pool.limitBytes == 0 || pool.allocatedBytes + growth <= pool.limitBytes
+        return fits ? nil : .memoryFull
+    }
+
+    /// Whether another replica is full, and the Set needs more memory than the key has.
+    @inline(__always)
+    func lacksRoom(for set: PlainSet) -> Bool {
+        guard role.isFull, let stripe = store?.stripe(set.place.hash) else { return false }
+        stripe.lock()
+        defer { stripe.unlock() }
+        guard let record = stripe.find(set.key, hash: set.place.hash), record.kind == .live else { return true }
+        return record.value.count < set.value.count
     }
 
     /// Whether the tail and the view's count have room for another entry. Opening entries always fit.
@@ -185,8 +231,7 @@ extension ShardStream {
             flags: flags,
             version: Version(view: view, count: last.view == view ? last.count + 1 : 1),
             previous: last,
-            call: call,
-            current: .none
+            call: call
         )
     }
 }

@@ -29,29 +29,29 @@ struct WitnessedSets {
 
 extension ShardStream {
     /// S10: a replica other than the primary takes a replicated Set, or declines.
-    mutating func witness(_ write: Write, view named: UInt64, _ context: StreamContext) -> Bool {
+    mutating func witness(_ set: PlainSet, as write: Write, view named: UInt64, _ context: StreamContext) -> Bool {
         // Before an opening entry its table may lack the floor that follows a loss.
         guard named == view || !keeps(.witnessView), publication?.isFirstMember == false, !opening.isNone,
-            refusal(of: write, context) == nil
+            refusal(of: write, context) == nil, !lacksRoom(for: set)
         else { return false }
         switch calls.find(write.call) {
         case .known: return true
         case .tooOld: return false
         case .new: break
         }
-        if keeps(.witnessConflict), witnessed.set(of: write.record.key, hash: write.place.hash) != nil { return false }
-        let bytes = witnessed.sets.reduce(write.record.bytes) { $0 + $1.bytes }
+        if keeps(.witnessConflict), witnessed.set(of: set.key, hash: set.place.hash) != nil { return false }
+        let bytes = witnessed.sets.reduce(set.key.count + set.value.count) { $0 + $1.bytes }
         guard witnessed.sets.count < WitnessedSets.maxCount, bytes <= settings.shareBytes else { return false }
         let request = SetRequest(
-            key: Array(write.record.key),
-            value: Array(write.record.value),
-            ttlMilliseconds: write.ttlMilliseconds,
+            key: Array(set.key),
+            value: Array(set.value),
+            ttlMilliseconds: set.ttlMilliseconds,
             view: view,
             call: write.call,
             durability: .memory
         )
         let passAt = context.now + WitnessedSets.waitMilliseconds
-        witnessed.sets.append(.init(request: request, hash: write.place.hash, passAt: passAt))
+        witnessed.sets.append(.init(request: request, hash: set.place.hash, passAt: passAt))
         gate.pointee.hasWitnessed.store(true, ordering: .sequentiallyConsistent)
         return true
     }
@@ -81,14 +81,9 @@ extension ShardStream {
         for request in requests where keeps(.replay) {
             request.key.withUnsafeBytes { key in
                 request.value.withUnsafeBytes { value in
-                    let write = Write(
-                        record: StreamEntry.Record(key: key, value: value, kind: .live),
-                        place: KeyPlace(key, settings.pool),
-                        ttlMilliseconds: request.ttlMilliseconds,
-                        call: request.call,
-                        isWitnessed: true
-                    )
-                    _ = execute(write, context)
+                    let place = KeyPlace(key, settings.pool)
+                    let set = PlainSet(key: key, value: value, place: place, ttlMilliseconds: request.ttlMilliseconds)
+                    _ = execute(set, as: Write(call: request.call, isWitnessed: true), context)
                 }
             }
         }

@@ -1,5 +1,6 @@
 import KVCore
 import KVDiskLog
+import KVSharding
 import KVStorage
 import KVWire
 import Synchronization
@@ -16,6 +17,7 @@ final class StreamSettings: Sendable {
     let pool: MemoryPool
     let log: NodeLog?
     let ablations: Ablations
+    let routing: KeyRouting
     /// Seeds hash tables and the ids that the node gives to calls.
     let seed: UInt64
     /// What one shard's tail may take. Its witnessed calls, and each queue of its held answers, may take as much.
@@ -25,19 +27,25 @@ final class StreamSettings: Sendable {
     let callBytes = Atomic(0)
     /// The size at which a message between nodes ends, unless its only entry is larger.
     let messageBytes: Int
+    /// The largest entry that fits into a message.
+    let maxEntryBytes: Int
     /// Follows the wall clock at each tick.
     let clockOffset = ClockOffset()
 
-    init(pool: MemoryPool, log: NodeLog?, ablations: Ablations, seed: UInt64, shardCount: Int, limits: Limits) {
+    init(pool: MemoryPool, log: NodeLog?, ablations: Ablations, seed: UInt64, routing: KeyRouting, limits: Limits) {
         self.pool = pool
         self.log = log
         self.ablations = ablations
+        self.routing = routing
         self.seed = seed
         let quarter = pool.limitBytes == 0 ? 1 << 30 : pool.limitBytes / 4
-        shareBytes = max(1 << 20, quarter / shardCount)
+        shareBytes = max(1 << 20, quarter / routing.shardCount)
         maxCallBytes = min(256 << 20, max(4 << 20, quarter))
-        messageBytes = min(256 << 10, limits.maxPayloadBytes - 512)
+        maxEntryBytes = limits.maxPayloadBytes - 512
+        messageBytes = min(256 << 10, maxEntryBytes)
     }
+
+    func shard(of key: UnsafeRawBufferPointer) -> Int { routing.shard(of: key) }
 
     var hasRoomForCalls: Bool { callBytes.load(ordering: .relaxed) < maxCallBytes }
 
@@ -73,6 +81,8 @@ struct ShardStream: ~Copyable {
     private(set) var acknowledged = Version.none
     /// The first opening entry of a view that names this replica.
     private(set) var opening = Version.none
+    /// The newest entry whose call has read or written several keys.
+    private var severalKeys = Version.none
     /// The entries after `commit`.
     var tail = ByteFIFO()
     var calls: CallTable
@@ -145,6 +155,10 @@ struct ShardStream: ~Copyable {
     /// S9: a joining replica may become a member.
     var isCaughtUp: Bool { !opening.isNone && commit >= opening || !keeps(.caughtUp) }
 
+    /// S10: a call on several keys is not committed. A Set that was done before it is would show their order to readers
+    /// of its other keys, at replicas that do not have it yet.
+    var awaitsSeveralKeys: Bool { severalKeys > commit }
+
     // MARK: Entries
 
     /// S2: applies a run from the primary of this replica's view.
@@ -177,17 +191,24 @@ struct ShardStream: ~Copyable {
     }
 
     /// R13: no limit holds for an entry. If the system itself has no memory, `last` stays, and the entry comes again.
-    mutating func apply(_ entry: StreamEntry, shift: ClockShift, _ context: StreamContext) {
+    /// - Parameter ignoresLimit: false only at the primary, for an entry with at most one record.
+    mutating func apply(_ entry: StreamEntry, shift: ClockShift, ignoresLimit: Bool = true, _ context: StreamContext) {
         guard let store else { return }
         let header = entry.header
         if header.flags.contains(.durable) { noteDurableEntry() }
+        let hasSeveralKeys = header.flags.contains(.severalKeys)
+        let single = StreamContext(now: context.now, appender: hasSeveralKeys ? nil : context.appender)
         var isStored = true
         entry.forEachRecord { record, _ in
             var record = record
             record.deadline = shift.convert(record.deadline)
-            if !settings.put(record, header.version, in: store, ignoresLimit: true, context) { isStored = false }
+            if !settings.put(record, header.version, in: store, ignoresLimit: ignoresLimit, single) { isStored = false }
         }
         guard isStored else { return }
+        if hasSeveralKeys {
+            severalKeys = header.version
+            settings.logTogether(entry, shift: shift, context)
+        }
         let copy = tail.append(count: entry.bytes)
         copy.copyMemory(from: entry.start, byteCount: entry.bytes)
         entry.forEachRecord { record, offset in
@@ -195,20 +216,14 @@ struct ShardStream: ~Copyable {
             let place = offset + MemoryLayout<StreamEntry.RecordHeader>.offset(of: \.deadline)!
             copy.storeBytes(of: shift.convert(record.deadline), toByteOffset: place, as: UInt64.self)
         }
-        note(header)
+        note(header, result: entry.result)
     }
 
     /// Makes an entry the last one, after its records are in place.
     @inline(__always)
-    mutating func note(_ header: StreamEntry.Header) {
+    mutating func note(_ header: StreamEntry.Header, result: UnsafeRawBufferPointer) {
         last = header.version
-        guard header.call.isNone else {
-            let isFailed = header.flags.contains(.conditionFailed)
-            return calls.note(
-                header.call,
-                CallResult(version: last, current: header.current, isConditionFailed: isFailed)
-            )
-        }
+        guard header.call.isNone else { return calls.note(header.call, CallResult(version: last, response: result)) }
         calls.raiseFloor(to: header.call.began)
         if !keeps(.floor), header.flags.isEmpty { calls.forgetFloor() }
         if header.flags.contains(.opening), opening.isNone, last.view >= publication?.joined ?? 0 { opening = last }
@@ -311,17 +326,30 @@ extension StreamSettings {
         // An earlier copy of the same record may not have reached the disk.
         case .stored, .unchanged:
             guard let appender = context.appender, let log else { return true }
-            let deadline = log.byWallClock(MonotonicTime(milliseconds: record.deadline))
-            let logged = LogRecord(
-                key: record.key,
-                value: record.value,
-                version: version,
-                deadline: deadline.milliseconds,
-                kind: record.kind
-            )
-            appender._withUnsafeGuaranteedRef { _ = $0.append(logged) }
+            appender._withUnsafeGuaranteedRef { _ = $0.append(log.logged(record, version)) }
             return true
         }
+    }
+
+    /// Puts all records of an entry into one frame of the log, so that a crash leaves all of them or none.
+    @inline(never)
+    func logTogether(_ entry: StreamEntry, shift: ClockShift, _ context: StreamContext) {
+        guard let appender = context.appender, let log else { return }
+        var records: [LogRecord] = []
+        entry.forEachRecord { record, _ in
+            var record = record
+            record.deadline = shift.convert(record.deadline)
+            records.append(log.logged(record, entry.header.version))
+        }
+        appender.takeUnretainedValue().append(together: records)
+    }
+}
+
+extension NodeLog {
+    @inline(__always)
+    fileprivate func logged(_ record: StreamEntry.Record, _ version: Version) -> LogRecord {
+        let deadline = byWallClock(MonotonicTime(milliseconds: record.deadline)).milliseconds
+        return LogRecord(key: record.key, value: record.value, version: version, deadline: deadline, kind: record.kind)
     }
 }
 

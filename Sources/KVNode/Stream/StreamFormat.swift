@@ -3,25 +3,26 @@ import KVCore
 // The stream has one form in a tail and on the wire: these structs as they lie in the memory of a little-endian
 // machine. None has padding. docs/replication.md describes them.
 
-/// One step of a shard. Its records follow the header.
+/// One step of a shard. Its records follow the header, and then the result of its call.
 struct StreamEntry {
     struct Header: BitwiseCopyable {
-        /// With the header and all records.
+        /// With the header, all records and the result.
         var bytes: UInt32
         var flags: Flags
         var version: Version
         var previous: Version
         /// The call that made the entry. Without one, `began` is the least floor of the call table from here on.
         var call: CallID
-        /// `CallResult.current`.
-        var current: Version
+        /// The size of `CallResult.response`.
+        var resultBytes: UInt64 = 0
     }
 
     struct Flags: OptionSet, BitwiseCopyable {
         let rawValue: UInt32
 
         static var opening: Flags { Flags(rawValue: 1) }
-        static var conditionFailed: Flags { Flags(rawValue: 2) }
+        /// Its call has read or written several keys.
+        static var severalKeys: Flags { Flags(rawValue: 2) }
         /// An answer waits until the entry is on all disks.
         static var durable: Flags { Flags(rawValue: 4) }
     }
@@ -43,6 +44,12 @@ struct StreamEntry {
 
         var bytes: Int { MemoryLayout<RecordHeader>.size + key.count + value.count }
 
+        @inline(__always)
+        static func deadline(ttlMilliseconds: Int64, now: MonotonicTime) -> UInt64 {
+            if ttlMilliseconds == 0 { return 0 }
+            return min(TimeToLive.deadline(ttlMilliseconds: ttlMilliseconds, now: now.milliseconds), TimeToLive.latest)
+        }
+
         func write(to start: UnsafeMutableRawPointer) {
             let valueBytes = kind == .live ? UInt32(value.count) : .max
             let header = RecordHeader(keyBytes: UInt32(key.count), valueBytes: valueBytes, deadline: deadline)
@@ -60,17 +67,25 @@ struct StreamEntry {
     var header: Header { start.loadUnaligned(as: Header.self) }
     var bytes: Int { Int(start.loadUnaligned(as: UInt32.self)) }
 
+    /// The call's encoded response.
+    var result: UnsafeRawBufferPointer {
+        let count = Int(header.resultBytes)
+        return UnsafeRawBufferPointer(start: start + bytes - count, count: count)
+    }
+
     /// Calls `body` with each record and its offset in the entry. False = a record does not fit into the entry.
     @inline(__always) @discardableResult
     func forEachRecord(_ body: (Record, _ offset: Int) -> Void) -> Bool {
+        guard header.resultBytes <= bytes - Self.headerBytes else { return false }
+        let end = bytes - Int(header.resultBytes)
         var offset = Self.headerBytes
-        while offset < bytes {
+        while offset < end {
             let text = offset + MemoryLayout<RecordHeader>.size
-            guard text <= bytes else { return false }
+            guard text <= end else { return false }
             let header = start.loadUnaligned(fromByteOffset: offset, as: RecordHeader.self)
             let (keyBytes, isLive) = (Int(header.keyBytes), header.valueBytes != .max)
             let valueBytes = isLive ? Int(header.valueBytes) : 0
-            guard keyBytes > 0, text + keyBytes + valueBytes <= bytes else { return false }
+            guard keyBytes > 0, text + keyBytes + valueBytes <= end else { return false }
             let record = Record(
                 key: UnsafeRawBufferPointer(start: start + text, count: keyBytes),
                 value: UnsafeRawBufferPointer(start: start + text + keyBytes, count: valueBytes),

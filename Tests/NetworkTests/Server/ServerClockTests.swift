@@ -64,7 +64,7 @@ private final class SlowHandler: RequestHandler {
         } else {
             usleep(20_000)
         }
-        for request in requests { writer.mutation(request.requestID, to: output) }
+        for request in requests { writer.response(request.requestID, MutationResponse(), to: output) }
         log.batches.withLock { $0.append((now, LoopClock().now)) }
         return requests.count
     }

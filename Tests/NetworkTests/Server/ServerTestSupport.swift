@@ -84,7 +84,7 @@ final class EchoHandler: RequestHandler {
         for request in requests {
             if answered > 0 && output.count + lateBytes >= outputLimit { break }
             if request.method == .set, (try? SetRequest(decoding: request.payload)) != nil {
-                writer.mutation(request.requestID, to: output)
+                writer.response(request.requestID, MutationResponse(), to: output)
             } else if request.method == .get, let get = try? GetRequest(decoding: request.payload) {
                 let key = String(decoding: get.key, as: UTF8.self)
                 while key == "hold" && counters.isHeld.load(ordering: .relaxed) {
@@ -108,10 +108,10 @@ final class EchoHandler: RequestHandler {
                 counters.deletes.withLock { $0.append(address) }
             } else if request.method == .introduce {
                 members.insert(request.connection)
-                writer.mutation(request.requestID, to: output)
+                writer.response(request.requestID, MutationResponse(), to: output)
             } else if request.method == .authenticate {
                 authenticated.insert(request.connection)
-                writer.mutation(request.requestID, to: output)
+                writer.response(request.requestID, MutationResponse(), to: output)
             } else {
                 writer.error(request.requestID, RPCError(.invalidArgument, "malformed"), to: output)
             }

@@ -1,0 +1,126 @@
+import KVCore
+import KVWire
+import Testing
+
+@testable import KVNode
+
+/// Increment, Touch, conditions and transactions, as one node executes them.
+@Suite struct OperationTests {
+    private let server = Server(shardCount: 1)
+    private let (key, other) = (Array("key".utf8), Array("other".utf8))
+
+    private func get(_ key: [UInt8]) throws -> GetResponse { try server.call(GetRequest(key: key, withMetadata: true)) }
+
+    private func code(_ request: some RequestMessage) -> StatusCode {
+        do { _ = try server.call(request) } catch { return error.code }
+        return .ok
+    }
+
+    @Test func aCounterKeepsItsFirstTimeToLiveAndItsLimit() throws {
+        var request = IncrementRequest(key: key, amount: 2, ttlMilliseconds: 1000, limit: 5)
+        #expect(try server.call(request).counter == 2)
+        server.now = server.now + 400
+        let second = try server.call(request)
+        #expect(second.counter == 4 && second.ttlMillisecondsRemaining == 600)
+        let refused = try server.call(request)
+        #expect(refused.isConditionFailed && refused.counter == 4 && refused.version == second.version)
+        (request.amount, request.limit) = (-5, 0)
+        #expect(try server.call(request).isConditionFailed)
+        #expect(try get(key).value == Array("4".utf8))
+        server.now = server.now + 600
+        #expect(try server.call(IncrementRequest(key: key, amount: -1)).counter == -1)
+    }
+
+    @Test func whatIsNoCounterStaysAsItIs() throws {
+        for (text, expected) in [
+            ("x", StatusCode.failedPrecondition), ("", .failedPrecondition), ("\(Int64.max)", .outOfRange),
+        ] {
+            _ = try server.call(SetRequest(key: key, value: Array(text.utf8)))
+            #expect(code(IncrementRequest(key: key, amount: 1)) == expected)
+            #expect(try get(key).value == Array(text.utf8))
+        }
+    }
+
+    @Test func aTouchRenewsAValueAndRevivesNone() throws {
+        _ = try server.call(SetRequest(key: key, value: [1], ttlMilliseconds: 100))
+        let touch = TouchRequest(key: key, withValue: true, ttlMilliseconds: 500)
+        #expect(try server.call(touch).value == [1])
+        #expect(try get(key).ttlMillisecondsRemaining == 500)
+        server.now = server.now + 500
+        #expect(try !server.call(touch).wasFound)
+        #expect(try !get(key).wasFound)
+    }
+
+    @Test func writesTellWhatTheKeyHad() throws {
+        #expect(try !server.call(DeleteRequest(key: key)).wasFound)
+        _ = try server.call(SetRequest(key: key, value: [1], ttlMilliseconds: 100))
+        let set = try server.call(SetRequest(key: key, value: [2], withOldValue: true, keepTTL: true))
+        #expect(set.wasFound && set.value == [1])
+        #expect(try get(key).ttlMillisecondsRemaining == 100)
+        #expect(try server.call(DeleteRequest(key: key, condition: .value([1]))).isConditionFailed)
+        #expect(try server.call(DeleteRequest(key: key, condition: .value([2]), withOldValue: true)).value == [2])
+    }
+
+    @Test(arguments: [WriteCondition(), .version(.none), WriteCondition(test: .absent(false))])
+    func anEmptyConditionRemovesNothing(condition: WriteCondition) throws {
+        _ = try server.call(SetRequest(key: key, value: [1]))
+        #expect(code(DeleteRequest(key: key, condition: condition)) == .invalidArgument)
+        #expect(try get(key).wasFound)
+    }
+
+    @Test func aTransactionRunsOneBranchAndSeesItsOwnWrites() throws {
+        let request = TransactRequest(
+            checks: [.init(key: key, condition: .absent)],
+            then: [
+                .init(request: .set(SetRequest(key: key, value: Array("7".utf8)))),
+                .init(request: .increment(IncrementRequest(key: key, amount: 1))),
+                .init(request: .set(SetRequest(key: other, value: [1]))),
+            ],
+            otherwise: [.init(request: .delete(DeleteRequest(key: other))), .init(request: .get(GetRequest(key: key)))]
+        )
+        let first = try server.call(request)
+        #expect(!first.isConditionFailed && first.results.map(\.counter) == [0, 8, 0])
+        #expect(try get(key).version == first.version && get(other).version == first.version)
+        let second = try server.call(request)
+        #expect(second.isConditionFailed && second.results.map(\.value) == [[], Array("8".utf8)])
+        #expect(try !get(other).wasFound)
+    }
+
+    @Test func aTransactionWithAnErrorWritesNothing() throws {
+        let operations: [TransactRequest.Operation] = [
+            .init(request: .set(SetRequest(key: key, value: [1]))),
+            .init(request: .increment(IncrementRequest(key: key, amount: 1))),
+        ]
+        #expect(code(TransactRequest(then: operations)) == .failedPrecondition)
+        #expect(try !get(key).wasFound)
+    }
+
+    @Test func keysOfTwoShardsAreNamed() {
+        let server = Server()
+        let checks = [1, 2].map { TransactRequest.Check(key: server.key(shard: $0), condition: .absent) }
+        let error = #expect(throws: RPCError.self) { try server.call(TransactRequest(checks: checks)) }
+        #expect(error?.message.contains("is of shard 2") == true && error?.message.contains("hashTags") == true)
+    }
+
+    @Test func aResultIsLimited() throws {
+        _ = try server.call(SetRequest(key: key, value: Array(repeating: 1, count: 600_000)))
+        let read = TransactRequest.Operation(request: .get(GetRequest(key: key)))
+        #expect(code(TransactRequest(then: [read])) == .ok)
+        #expect(code(TransactRequest(then: [read, read])) == .resourceExhausted)
+    }
+
+    @Test func aFullServerTakesWhatNeedsNoMoreMemory() throws {
+        let server = Server(shardCount: 1, memoryLimitBytes: 4 << 20)
+        _ = try server.call(LockRequest(key: key, owner: [1], ttlMilliseconds: 100))
+        _ = try server.call(IncrementRequest(key: other, amount: 1))
+        var count = 0
+        while (try? server.call(SetRequest(key: Array("\(count)".utf8), value: [1]))) != nil { count += 1 }
+        #expect(try server.call(TouchRequest(key: key, ttlMilliseconds: 500, condition: .value([1]))).wasFound)
+        #expect(try server.call(IncrementRequest(key: other, amount: 1)).counter == 2)
+        let large = [key, other].map {
+            TransactRequest.Operation(request: .set(SetRequest(key: $0, value: Array(repeating: 0, count: 400_000))))
+        }
+        let error = #expect(throws: RPCError.self) { try server.call(TransactRequest(then: large)) }
+        #expect(error?.reason == .memoryFull)
+    }
+}
