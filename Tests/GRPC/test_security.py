@@ -62,7 +62,7 @@ class SecurityTests(unittest.TestCase):
             self.assertEqual(reader.Get(get, timeout=10).value, b"red")
             self.assert_refused(DENIED, "needs the permission write, and this caller has read", reader.Set, write)
             self.assert_refused(DENIED, "needs the permission write", reader.Delete, kv.DeleteRequest(key=key))
-            self.assert_refused(DENIED, "needs the permission read", writer.Get, get)
+            self.assertEqual(writer.Get(get, timeout=10).value, b"red")
             for call, request in ((missing.Get, get), (missing.Set, write)):
                 self.assert_refused(UNKNOWN_CALLER, "the client has sent no token", call, request)
             for call, request in ((wrong.Get, get), (wrong.Set, write)):

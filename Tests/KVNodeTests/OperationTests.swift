@@ -1,5 +1,7 @@
 import KVCore
+import KVDiskLog
 import KVWire
+import SimulatedDisk
 import Testing
 
 @testable import KVNode
@@ -7,7 +9,8 @@ import Testing
 /// Increment, Touch, conditions and transactions, as one node executes them.
 @Suite struct OperationTests {
     private let server = Server(shardCount: 1)
-    private let (key, other) = (Array("key".utf8), Array("other".utf8))
+    private let key = Array("key".utf8)
+    private let other = Array("other".utf8)
 
     private func get(_ key: [UInt8]) throws -> GetResponse { try server.call(GetRequest(key: key, withMetadata: true)) }
 
@@ -122,5 +125,67 @@ import Testing
         }
         let error = #expect(throws: RPCError.self) { try server.call(TransactRequest(then: large)) }
         #expect(error?.reason == .memoryFull)
+    }
+}
+
+/// The same calls with three replicas.
+@Suite struct ReplicatedOperationTests {
+    private func transaction(_ replicas: Replicas, value: [UInt8], keys: Range<UInt8> = 1..<3) -> TransactRequest {
+        let sets = keys.map { TransactRequest.Operation(request: .set(SetRequest(key: [$0], value: value))) }
+        return TransactRequest(then: sets, view: replicas.view, call: replicas.call())
+    }
+
+    @Test func theNextPrimaryRepeatsAResultAndNotItsEffect() {
+        let replicas = Replicas()
+        let request = IncrementRequest(key: [1], amount: 5, view: replicas.view, call: replicas.call())
+        let first = replicas.n1.submit(request)
+        #expect(first.isWaiting)
+        replicas.settle()
+        replicas.publish([replicas.n2, replicas.n3])
+        replicas.settle([replicas.n2, replicas.n3])
+        let second = replicas.n2.submit(request)
+        #expect(first.response?.counter == 5 && second.response == first.response)
+        #expect(replicas.n3.record([1])?.value == Array("5".utf8))
+    }
+
+    @Test func anyReplicaTakesAWriteToThePrimary() {
+        let replicas = Replicas()
+        let write = replicas.n3.submit(IncrementRequest(key: [1], amount: 5))
+        replicas.settle()
+        #expect(write.response?.counter == 5)
+    }
+
+    @Test func noReplicatedSetOvertakesATransaction() {
+        let replicas = Replicas()
+        _ = replicas.n1.submit(transaction(replicas, value: [1]))
+        #expect(replicas.n1.submit(ReplicateSetRequest(replicas.set([1], [2]))).response?.isTaken == false)
+        replicas.settle()
+        #expect(replicas.n1.submit(ReplicateSetRequest(replicas.set([1], [2]))).response?.isTaken == true)
+    }
+
+    @Test func aFullReplicaStopsOnlyWhatGrows() {
+        let replicas = Replicas()
+        replicas.store([1], [1])
+        replicas.publish(replicas.all, isNew: false) { $0.role.isFull = true }
+        let touch = TouchRequest(key: [1], ttlMilliseconds: 500, view: replicas.view, call: replicas.call())
+        let (renewed, same) = (replicas.n1.submit(touch), replicas.n1.submit(replicas.set([1], [2])))
+        #expect(replicas.n1.submit(replicas.set([1], [2, 2])).error?.reason == .memoryFull)
+        #expect(replicas.n1.submit(transaction(replicas, value: [1])).error?.reason == .memoryFull)
+        replicas.settle()
+        #expect(renewed.response?.wasFound == true && same.response != nil)
+    }
+
+    /// The transactions are more than the log keeps in memory, so it drops frames.
+    @Test func aDiskHasAllOfATransactionOrNothing() throws {
+        let replicas = Replicas(hasDisks: true)
+        for first in stride(from: 0 as UInt8, to: 70, by: 7) {
+            let value = [UInt8](repeating: 1, count: 150)
+            _ = replicas.n1.submit(transaction(replicas, value: value, keys: first..<first + 7))
+        }
+        replicas.n1.node.flushLog()
+        let recovery = try Recovery(disk: replicas.disks[0], identity: LogIdentity(cluster: "test", node: "n1"))
+        var counts: [Version: Int] = [:]
+        while recovery.loadNext({ counts[$0.version, default: 0] += 1 }) {}
+        #expect(Set(counts.values) == [7] && counts.count < 10)
     }
 }

@@ -30,7 +30,7 @@ import Testing
         #expect(try server.call(SetRequest(key: key, value: [1, 0, 2])) == MutationResponse())
         let found = try server.call(GetRequest(key: key))
         #expect(found == GetResponse(value: [1, 0, 2], wasFound: true))
-        #expect(try server.call(DeleteRequest(key: key)) == MutationResponse())
+        #expect(try server.call(DeleteRequest(key: key)) == MutationResponse(wasFound: true))
         #expect(try server.call(GetRequest(key: key)).wasFound == false)
         #expect(try server.call(DeleteRequest(key: key)) == MutationResponse())
     }

@@ -10,7 +10,7 @@ struct AccessListTests {
             """
             # comment
 
-            web read,write \(token.digest)   # the present one
+            web write \(token.digest)   # the present one
             web read \(other.digest)
             ops administer certificate
             """

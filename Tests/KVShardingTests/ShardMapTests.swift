@@ -38,7 +38,7 @@ func map(_ json: String) throws(ShardMapError) -> ShardMap {
             "\"numShards\"",
             with: "\"comment\": [{\"nodes\": 1}, 2], \"epoch\": 12, \"numShards\""
         )
-        .replacing("9001}", with: "9001, \"zone\": \"a\"}")
+        .replacing("9001}", with: "9001, \"rack\": \"a\"}")
         let map = try map(text)
         #expect(map.epoch == 12)
         #expect(map.hasSameContent(as: try KVShardingTests.map(Self.seedForm)))

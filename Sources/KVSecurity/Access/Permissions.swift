@@ -4,9 +4,9 @@ package struct Permissions: OptionSet, Sendable, Hashable, CustomStringConvertib
 
     package init(rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// Get keys, and whole shards.
+    /// Get, scan and watch keys, and list whole shards.
     package static let read = Permissions(rawValue: 1)
-    /// Set and delete keys.
+    /// Change keys.
     package static let write = Permissions(rawValue: 2)
     /// Decide what only an operator can.
     package static let administer = Permissions(rawValue: 4)
@@ -15,13 +15,15 @@ package struct Permissions: OptionSet, Sendable, Hashable, CustomStringConvertib
         ("read", .read), ("write", .write), ("administer", .administer),
     ]
 
-    /// As `description` gives it: `read,write`. At least one.
+    /// As `description` gives it: `read,write`. At least one. `write` includes `read`, because a write can return a
+    /// value, or test one.
     package init?(_ text: some StringProtocol) {
         self = []
         for part in text.split(separator: ",", omittingEmptySubsequences: false) {
             guard let known = Self.words.first(where: { $0.word == part }) else { return nil }
             insert(known.permission)
         }
+        if contains(.write) { insert(.read) }
     }
 
     package var description: String {
