@@ -30,14 +30,17 @@ package struct ShardMapReport: Sendable {
 
     /// The nodes with the number of their shards, the shards with their nodes, and the balance.
     package var text: String {
-        let nodeRows = zip(names, loads).map { name, load in [name, map.nodes[name]?.description ?? "", "\(load)"] }
+        let zoneColumn = map.zones.isEmpty ? [] : ["ZONE"]
+        let nodeRows = zip(names, loads).map { name, load in
+            [name, map.nodes[name]?.description ?? "", "\(load)"] + zoneColumn.map { _ in map.zones[name] ?? "-" }
+        }
         let shardRows = map.shards.map { shard in
             ["\(shard)", map.members(of: shard).isEmpty ? "(none)" : map.members(of: shard).joined(separator: " ")]
         }
         return """
             \(summary)
 
-            \(Self.table([["NODE", "ADDRESS", "SHARDS"]] + nodeRows))
+            \(Self.table([["NODE", "ADDRESS", "SHARDS"] + zoneColumn] + nodeRows))
 
             \(Self.table([["SHARD", "NODES"]] + shardRows))
 

@@ -153,6 +153,8 @@ extension ShardView {
 package struct NodeRegistration: Sendable, Hashable {
     package var address: NodeAddress
     package var process: UInt64
+    /// Nil = it names none.
+    package var zone: String?
     /// Its disk; nil = it keeps its records in memory only.
     package var disk: Disk?
 
@@ -179,18 +181,20 @@ package struct NodeRegistration: Sendable, Hashable {
         }
     }
 
-    package init(address: NodeAddress, process: UInt64, disk: Disk? = nil) {
+    package init(address: NodeAddress, process: UInt64, zone: String? = nil, disk: Disk? = nil) {
         self.address = address
+        self.zone = zone
         self.process = process
         self.disk = disk
     }
 
     /// `{"address": "10.0.0.1", "port": 9000, "process": 4711, "disk": [12, 3], "state": "whole"}`; the last two only
-    /// where there is a disk.
+    /// where there is a disk. A `"zone"` follows the port.
     package var json: [UInt8] {
         let place = "\"address\": \(JSONText.quoted(address.host)), \"port\": \(address.port)"
+        let zone = zone.map { ", \"zone\": \(JSONText.quoted($0))" } ?? ""
         let data = disk.map { ", \"disk\": \($0.incarnations), \"state\": \"\($0.state.rawValue)\"" } ?? ""
-        return Array("{\(place), \"process\": \(process)\(data)}".utf8)
+        return Array("{\(place)\(zone), \"process\": \(process)\(data)}".utf8)
     }
 
     package init?(json: [UInt8]) {
@@ -200,6 +204,7 @@ package struct NodeRegistration: Sendable, Hashable {
         self.init(
             address: NodeAddress(host: host, port: Int(port)),
             process: process,
+            zone: document.string("zone"),
             disk: document.string("state").map {
                 Disk(incarnations: document.numbers("disk"), state: Disk.State(rawValue: $0) ?? .damaged)
             }
@@ -243,7 +248,7 @@ package struct ClusterIdentity: Sendable, Hashable {
 }
 
 /// The members of a JSON object.
-private struct RegistryDocument {
+struct RegistryDocument {
     private let members: [JSONValue.Member]
 
     init?(_ json: [UInt8]) {

@@ -1,0 +1,304 @@
+/// The lists of a shard map while the planner changes them. Nodes and shards are numbers from 0.
+///
+/// Each step is deterministic, and balances counts. Bytes only keep replicas from nodes that are too full.
+struct Placement {
+    struct Node {
+        var zone: String
+        var host: String
+        /// It may get replicas.
+        var isTarget = true
+        /// It is to lose its replicas.
+        var isLeaving = false
+        /// The bytes that it may still take.
+        var roomBytes = Int.max
+    }
+
+    /// What a new replica has to respect, from the most to the least.
+    enum Spread {
+        case zonesAndHosts, zones, none
+    }
+
+    /// Groups of nodes that fail together: zones, or hosts.
+    struct Groups {
+        /// Each node's group.
+        let numbers: [Int]
+        private var limits: [Int] = []
+
+        /// - Parameter staying: the nodes that count. Silent ones do, so a lost zone is not pressed into the others.
+        init(_ names: [String], staying: [Bool], mostReplicas: Int) {
+            var known: [String: Int] = [:]
+            numbers = names.map { name in
+                if known[name] == nil { known[name] = known.count }
+                return known[name]!
+            }
+            var sizes = [Int](repeating: 0, count: known.count)
+            for (group, stays) in zip(numbers, staying) where stays { sizes[group] += 1 }
+            var limit = 1
+            for replicas in 0...mostReplicas {
+                while limit < replicas, sizes.reduce(0, { $0 + min($1, limit) }) < replicas { limit += 1 }
+                limits.append(limit)
+            }
+        }
+
+        /// The most replicas of a shard in one group: the least number that leaves a place for each.
+        func limit(replicas: Int) -> Int { limits[replicas] }
+
+        func count(like node: Int, in list: [Int]) -> Int {
+            var count = 0
+            for other in list where numbers[other] == numbers[node] { count += 1 }
+            return count
+        }
+
+        /// Whether `node` may enter the list. An exchange within a group makes nothing worse.
+        func admit(_ node: Int, to list: [Int], for old: Int?, replicas: Int) -> Bool {
+            if let old, numbers[old] == numbers[node] { return true }
+            return count(like: node, in: list) < limits[replicas]
+        }
+    }
+
+    private(set) var nodes: [Node]
+    /// Each shard's nodes, the preferred primary first.
+    private(set) var lists: [[Int]]
+    /// The lists at the start. A replica that they lack is not copied yet, so it moves at no cost.
+    let original: [[Int]]
+    /// How many nodes each shard should have.
+    let replicas: [Int]
+    /// Whether a shard's replicas may move for the sake of zones or balance.
+    var isMovable: [Bool]
+    /// A shard that has moved is not movable any more.
+    var movesEachShardOnce = false
+    /// The nodes that got no replica only because they lack the memory.
+    private(set) var fullNodes: Set<Int> = []
+
+    private let shardBytes: [Int]
+    private let zones: Groups
+    private let hosts: Groups
+    /// Each shard has one replica in each zone, so replicas move only within their zones.
+    private let isTight: Bool
+    /// Each node's shards, and how many they are.
+    private var held: [[Int]]
+    private var loads: [Int]
+
+    /// - Parameter shardBytes: nil = unknown.
+    init(nodes: [Node], lists: [[Int]], replicas: [Int], shardBytes: [Int]? = nil) {
+        self.nodes = nodes
+        self.lists = lists
+        self.replicas = replicas
+        self.shardBytes = shardBytes ?? Array(repeating: 0, count: lists.count)
+        original = lists
+        isMovable = Array(repeating: true, count: lists.count)
+        let (staying, most) = (nodes.map { !$0.isLeaving }, replicas.max() ?? 0)
+        zones = Groups(nodes.map(\.zone), staying: staying, mostReplicas: most)
+        hosts = Groups(nodes.map(\.host), staying: staying, mostReplicas: most)
+        let zoneCount = Set(nodes.map(\.zone)).count
+        isTight = zones.limit(replicas: most) == 1 && replicas.allSatisfy { $0 == zoneCount }
+        var held = [[Int]](repeating: [], count: nodes.count)
+        for (shard, list) in lists.enumerated() { for node in list { held[node].append(shard) } }
+        (self.held, loads) = (held, held.map(\.count))
+    }
+
+    var targets: [Int] { nodes.indices.filter { nodes[$0].isTarget } }
+
+    // MARK: Single replicas
+
+    /// Puts `new` in the place of `old`. Without `old` the list grows, and without `new` it shrinks.
+    mutating func move(_ shard: Int, from old: Int?, to new: Int?) {
+        if let old, let place = lists[shard].firstIndex(of: old) {
+            if let new { lists[shard][place] = new } else { lists[shard].remove(at: place) }
+            held[old].remove(at: held[old].lastIndex(of: shard)!)
+            loads[old] -= 1
+            // A replica that was copied keeps its memory until its successor is a member.
+            if !original[shard].contains(old) { nodes[old].roomBytes += shardBytes[shard] }
+        } else if let new {
+            lists[shard].append(new)
+        }
+        if let new {
+            held[new].append(shard)
+            loads[new] += 1
+            nodes[new].roomBytes -= shardBytes[shard]
+        }
+        if movesEachShardOnce { isMovable[shard] = false }
+    }
+
+    /// Whether a node may take the place of `old` in a shard's list.
+    mutating func fits(_ node: Int, _ shard: Int, for old: Int?, _ spread: Spread) -> Bool {
+        let (list, replicas) = (lists[shard], replicas[shard])
+        if spread != .none, !zones.admit(node, to: list, for: old, replicas: replicas) { return false }
+        if spread == .zonesAndHosts, !hosts.admit(node, to: list, for: old, replicas: replicas) { return false }
+        if !nodes[node].isTarget || list.contains(node) { return false }
+        if nodes[node].roomBytes >= shardBytes[shard] { return true }
+        fullNodes.insert(node)
+        return false
+    }
+
+    /// Gives a replica to the node with the fewest that may have it.
+    /// - Parameter spreads: it tries them in this order.
+    /// - Returns: false = no node may have it.
+    mutating func place(
+        _ shard: Int,
+        for old: Int?,
+        _ spreads: [Spread] = [.zonesAndHosts, .zones],
+        where isAllowed: (Int) -> Bool = { _ in true }
+    ) -> Bool {
+        let count = nodes.count
+        for spread in spreads {
+            let closed = spread == .none ? [] : closedZones(shard, for: old)
+            var (best, least) = (-1, Int.max)
+            var node = Self.scatter(shard, lists[shard].count, below: count)
+            for _ in 0..<count {
+                if loads[node] < least, !closed.contains(zones.numbers[node]), isAllowed(node),
+                    fits(node, shard, for: old, spread)
+                {
+                    (best, least) = (node, loads[node])
+                }
+                node = node + 1 == count ? 0 : node + 1
+            }
+            guard best >= 0 else { continue }
+            move(shard, from: old, to: best)
+            return true
+        }
+        return false
+    }
+
+    /// The zones that can take no replica of a shard. Most nodes of a large cluster are ruled out by that alone.
+    private func closedZones(_ shard: Int, for old: Int?) -> [Int] {
+        lists[shard].filter { !zones.admit($0, to: lists[shard], for: old, replicas: replicas[shard]) }
+            .map { zones.numbers[$0] }
+    }
+
+    /// Breaks ties, so that a node shares its shards with many others.
+    private static func scatter(_ first: Int, _ second: Int, below limit: Int) -> Int {
+        var random = SeededRandom(seed: UInt64(first) << 20 ^ UInt64(second))
+        return Int(random.next() % UInt64(max(1, limit)))
+    }
+
+    /// The replica that a shard misses least: one in its fullest zone or host, on the node with most shards.
+    func mostDispensable(_ shard: Int) -> Int {
+        let list = lists[shard]
+        func rank(_ node: Int) -> (Int, Int, Int, Int) {
+            let isNew = original[shard].contains(node) ? 0 : 1
+            return (zones.count(like: node, in: list), hosts.count(like: node, in: list), isNew, loads[node])
+        }
+        return list.max { rank($0) < rank($1) }!
+    }
+
+    // MARK: Zones and hosts
+
+    private func isCrowded(_ shard: Int, _ groups: Groups) -> Bool {
+        let (list, limit) = (lists[shard], groups.limit(replicas: replicas[shard]))
+        return limit < list.count && list.contains { groups.count(like: $0, in: list) > limit }
+    }
+
+    /// One zone has more of the shard's replicas than is necessary.
+    func crowdsZone(_ shard: Int) -> Bool { isCrowded(shard, zones) }
+
+    func crowdsHost(_ shard: Int) -> Bool { isCrowded(shard, hosts) }
+
+    /// Moves replicas out of a zone, or else a host, that has too many of them.
+    mutating func spread(_ shard: Int) {
+        while isMovable[shard] {
+            let isOfZone = crowdsZone(shard)
+            guard isOfZone || crowdsHost(shard) else { return }
+            let groups = isOfZone ? zones : hosts
+            let list = lists[shard]
+            let dispensable = mostDispensable(shard)
+            let isTooMany = { [replicas] in groups.count(like: $0, in: list) > groups.limit(replicas: replicas[shard]) }
+            let old = isTooMany(dispensable) ? dispensable : list.last(where: isTooMany)!
+            let spreads: [Spread] = isOfZone ? [.zonesAndHosts, .zones] : [.zonesAndHosts]
+            guard place(shard, for: old, spreads, where: { groups.numbers[$0] != groups.numbers[old] }) else { return }
+        }
+    }
+
+    // MARK: Balance
+
+    /// Moves replicas while two nodes differ by two. Each move lowers the sum of the squares of the counts, so it ends.
+    /// - Parameters:
+    ///   - takers: the nodes that may get replicas; nil = all targets.
+    ///   - copies: false = it moves only replicas that are not copied yet.
+    mutating func balance(towards takers: [Int]? = nil, copies: Bool) {
+        let givers = targets
+        var hasMoved = true
+        while hasMoved {
+            hasMoved = false
+            var open = takers ?? givers
+            // For each taker, the givers that have nothing for it.
+            var refusals = [[Bool]](repeating: [], count: nodes.count)
+            while let place = open.indices.min(by: { loads[open[$0]] < loads[open[$1]] }) {
+                let taker = open[place]
+                if refusals[taker].isEmpty { refusals[taker] = Array(repeating: false, count: nodes.count) }
+                var best: (giver: Int, shard: Int)?
+                var most = loads[taker] + 1
+                for giver in givers where loads[giver] > most && !refusals[taker][giver] {
+                    if let shard = offer(of: giver, to: taker, copies: copies) {
+                        (best, most) = ((giver, shard), loads[giver])
+                    } else {
+                        refusals[taker][giver] = true
+                    }
+                }
+                if let best {
+                    move(best.shard, from: best.giver, to: taker)
+                    hasMoved = true
+                } else {
+                    open.remove(at: place)
+                }
+            }
+        }
+    }
+
+    private mutating func offer(of giver: Int, to taker: Int, copies: Bool) -> Int? {
+        guard zones.numbers[giver] == zones.numbers[taker] || !isTight else { return nil }
+        let shards = held[giver]
+        let start = Self.scatter(giver, shards.count, below: shards.count)
+        for index in shards.indices {
+            let shard = shards[(start + index) % shards.count]
+            guard copies && isMovable[shard] || !original[shard].contains(giver) else { continue }
+            if fits(taker, shard, for: giver, .zonesAndHosts) { return shard }
+        }
+        return nil
+    }
+
+    // MARK: Primaries
+
+    /// Orders the lists so that all targets come first equally often. That copies nothing.
+    mutating func spreadPrimaries() {
+        var leads = [[Int]](repeating: [], count: nodes.count)
+        for (shard, list) in lists.enumerated() { if let first = list.first { leads[first].append(shard) } }
+        let targets = targets
+        var hasChanged = true
+        while hasChanged {
+            hasChanged = false
+            let least = targets.map { leads[$0].count }.min() ?? 0
+            for start in targets where leads[start].count >= least + 2 {
+                while leads[start].count >= least + 2, passPrimary(from: start, &leads) { hasChanged = true }
+            }
+        }
+    }
+
+    /// Finds a chain of shards from `start` to a node that leads two shards less, and passes each shard on by one node.
+    private mutating func passPrimary(from start: Int, _ leads: inout [[Int]]) -> Bool {
+        var reachedBy: [Int: Int] = [start: -1]
+        var queue = [start]
+        var next = 0
+        while next < queue.count {
+            for shard in leads[queue[next]].reversed() where isMovable[shard] {
+                for node in lists[shard].dropFirst() where nodes[node].isTarget && reachedBy[node] == nil {
+                    reachedBy[node] = shard
+                    queue.append(node)
+                    guard leads[node].count + 2 <= leads[start].count else { continue }
+                    var taker = node
+                    while taker != start {
+                        let shard = reachedBy[taker]!
+                        let giver = lists[shard][0]
+                        lists[shard].swapAt(0, lists[shard].firstIndex(of: taker)!)
+                        leads[giver].remove(at: leads[giver].lastIndex(of: shard)!)
+                        leads[taker].append(shard)
+                        taker = giver
+                    }
+                    return true
+                }
+            }
+            next += 1
+        }
+        return false
+    }
+}

@@ -1,0 +1,101 @@
+/// What the planner wants next, and why it does not do more.
+package struct Plan: Sendable, Equatable {
+    /// One replica that a node gets, or loses, or both.
+    package struct Move: Sendable, Hashable {
+        package let shard: Int
+        package let from: String?
+        package let to: String?
+    }
+
+    package enum Reason: Sendable, Hashable {
+        case firstMapWaits(present: Int, wanted: Int)
+        case paused
+        /// They have not been away for long enough, or other nodes still hear them.
+        case silent(nodes: [String])
+        case returned(nodes: [String])
+        case tooManySilent(nodes: [String], of: Int)
+        case noLiveMember(shards: [Int])
+        case noTarget(shards: [Int])
+        case full(nodes: [String])
+        case notWhole(shards: [Int])
+    }
+
+    /// Nil = the map in force stays.
+    package var map: ShardMap?
+    /// Those of the next map.
+    package var moves: [Move] = []
+    /// Those that wait until their nodes have fewer copies under way.
+    package var laterMoves: [Move] = []
+    package var reasons: [Reason] = []
+
+    /// What the next map changes, for a log: `n6 joins; 12 replicas move: 12 to n6, 6 from n1, 6 from n2`.
+    package func summary(after previous: ShardMap?) -> String {
+        guard let map else { return "nothing changes" }
+        guard let previous else { return "the first one, with \(ShardMapReport(map).summary)" }
+        var parts = map.nodeNames.compactMap { name -> String? in
+            guard let address = previous.nodes[name] else { return "\(name) joins" }
+            return address == map.nodes[name] ? nil : "\(name) is at \(map.nodes[name]!) now"
+        }
+        parts += previous.nodeNames.filter { map.nodes[$0] == nil }.map { "\($0) is out" }
+        if !moves.isEmpty { parts.append(Self.summary(of: moves)) }
+        let isReordered = map.shards.contains { map.members(of: $0) != previous.members(of: $0) }
+        if moves.isEmpty, isReordered { parts.append("primaries are spread") }
+        return parts.isEmpty ? "zones or the minimum of members change" : parts.joined(separator: "; ")
+    }
+
+    /// `12 replicas move: 12 to n6, 6 from n1, 6 from n2`.
+    package static func summary(of moves: [Move]) -> String {
+        func counts(_ names: [String], _ word: String) -> [String] {
+            let counts = names.reduce(into: [:]) { $0[$1, default: 0] += 1 }
+            return counts.sorted { NaturalOrder.precedes($0.key, $1.key) }.map { "\($1) \(word) \($0)" }
+        }
+        let parts = counts(moves.compactMap(\.to), "to") + counts(moves.compactMap(\.from), "from")
+        return "\(moves.count) replica\(moves.count == 1 ? " moves" : "s move"): \(parts.joined(separator: ", "))"
+    }
+}
+
+extension Plan.Reason {
+    /// What holds the planner back, and what a person can do about it; empty = nothing.
+    package func words(_ policy: ClusterPolicy) -> (summary: String, remedy: String) {
+        switch self {
+        case .firstMapWaits(let present, let wanted):
+            ("the first shard map waits for \(wanted) nodes, and has \(present)", "start the others")
+        case .paused:
+            ("the planner is paused, so no replica moves", "wait, or end that with shardkv policy --resume")
+        case .silent(let nodes):
+            (
+                "the planner replaces \(nodes.listed) after \(Self.text(policy.replaceAfterMilliseconds)) of silence",
+                "to do it now, run shardkv node remove \(nodes.joined(separator: " "))"
+            )
+        case .returned(let nodes):
+            (
+                "the planner gives no shards to \(nodes.listed) for "
+                    + "\(Self.text(policy.steadyAfterMilliseconds)) after a return", ""
+            )
+        case .tooManySilent(let nodes, let count):
+            (
+                "\(nodes.count) of \(count) nodes are silent, so the planner repairs only shards with one replica left",
+                "bring them back, or run shardkv node remove \(nodes.joined(separator: " "))"
+            )
+        case .noLiveMember(let shards):
+            ("the planner leaves \(shards.listedShards) alone, since no member answers", "bring one back")
+        case .noTarget(let shards):
+            (
+                "no node can take a replica of \(shards.listedShards)",
+                "start another node, in a zone that lacks them, or lower shardkv policy --replicas"
+            )
+        case .full(let nodes):
+            (
+                "more shards would fill \(nodes.listed) beyond \(Planner.fillPercent) % of the memory",
+                "start another node, or raise --max-memory"
+            )
+        case .notWhole(let shards):
+            ("the planner waits until all replicas of \(shards.listedShards) are members", "")
+        }
+    }
+
+    private static func text(_ milliseconds: UInt64) -> String {
+        if milliseconds > 0, milliseconds % 60_000 == 0 { return "\(milliseconds / 60_000) min" }
+        return milliseconds % 1000 == 0 ? "\(milliseconds / 1000) s" : "\(milliseconds) ms"
+    }
+}

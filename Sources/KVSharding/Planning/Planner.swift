@@ -1,0 +1,312 @@
+/// Finds the next shard map of a planned cluster: a pure function of what one observer knows.
+///
+/// The map only says what is wanted. A member leaves when its successors are members, so a wrong plan costs copies, and
+/// no records. docs/shard-map.md lists the steps and the guards.
+package struct Planner: Sendable {
+    package enum Condition: Sendable, Hashable {
+        case steady
+        /// It answers, but not for long yet, or it is about to end.
+        case returned
+        case silent
+        /// It has been silent for the policy's time.
+        case overdue
+
+        package var answers: Bool { self == .steady || self == .returned }
+    }
+
+    /// What a node says of its memory, in bytes.
+    package struct Memory: Sendable {
+        /// What a record takes beside its key and value.
+        private static let recordBytes = 70
+
+        fileprivate let usedBytes: Int
+        fileprivate let limitBytes: Int
+        fileprivate var shardBytes: [Int: Int] = [:]
+
+        /// - Parameter limitBytes: 0 = none.
+        package init(usedBytes: UInt64, limitBytes: UInt64) {
+            self.usedBytes = Int(clamping: usedBytes)
+            self.limitBytes = Int(clamping: limitBytes)
+        }
+
+        /// - Parameter bytes: of the keys and values.
+        package mutating func add(shard: Int, keys: UInt64, bytes: UInt64) {
+            shardBytes[shard] = Int(clamping: bytes) + Int(clamping: keys) * Self.recordBytes
+        }
+    }
+
+    /// No plan fills a node beyond this part of its memory.
+    package static let fillPercent = 80
+    /// The most replicas that a node gets before it is a member of them.
+    package static let incomingMax = 16
+
+    package var policy: ClusterPolicy
+    /// Nil before the first one.
+    package var map: ShardMap?
+    /// By shard, from 0; nil = the shard never had one.
+    package var views: [ShardView?]
+    package var registrations: [String: (node: NodeRegistration, incarnation: UInt64)]
+    /// A node that is missing here is silent.
+    package var conditions: [String: Condition]
+    /// Nil = not measured, and every node has room. Otherwise a node that is missing here has none.
+    package var memory: [String: Memory]?
+    package var isPaused: Bool
+    /// That of the first map. Each later one keeps it.
+    package var hashTags = true
+
+    /// - Parameter wallMilliseconds: the time since 1970.
+    package init(
+        policy: ClusterPolicy,
+        map: ShardMap?,
+        views: [ShardView?],
+        registrations: [String: (node: NodeRegistration, incarnation: UInt64)],
+        conditions: [String: Condition],
+        wallMilliseconds: UInt64
+    ) {
+        self.policy = policy
+        self.map = map
+        self.views = views
+        self.registrations = registrations
+        self.conditions = conditions
+        isPaused = wallMilliseconds < policy.pausedUntilMilliseconds
+    }
+
+    /// - Throws: if a registration has a name, a zone or an address that no map may have.
+    package func plan() throws(ShardMapError) -> Plan {
+        let present = registrations.keys.filter { conditions[$0]?.answers == true && !policy.removed.contains($0) }
+        let wanted = max(policy.nodeCount, policy.replicas)
+        if map == nil, present.count < wanted {
+            return Plan(reasons: [.firstMapWaits(present: present.count, wanted: wanted)])
+        }
+        var round = Round(self, names: Set(present).union(map?.nodes.keys.map(\.self) ?? []))
+        if isPaused && map != nil { round.reasons.append(.paused) } else { round.decide() }
+        return try round.plan()
+    }
+
+    fileprivate func address(of name: String) -> NodeAddress { registrations[name]?.node.address ?? map!.nodes[name]! }
+
+    /// The zone that the node or the map names.
+    fileprivate func zone(of name: String) -> String? { registrations[name]?.node.zone ?? map?.zones[name] }
+}
+
+/// One run of the planner. Nodes and shards are numbers from 0.
+private struct Round {
+    private let input: Planner
+    private let names: [String]
+    private let conditions: [Planner.Condition]
+    /// Each shard's members by its view, and those of them that answer and have their records.
+    private let members: [[Int]]
+    private let live: [[Int]]
+    /// A node is dead only if the planner does not hear it, and its peers have dropped it.
+    private let isDead: [Bool]
+    /// For each node, the replicas that it has yet to copy.
+    private var incoming: [Int]
+    private var placement: Placement
+    var reasons: [Plan.Reason] = []
+
+    init(_ input: Planner, names known: Set<String>) {
+        self.input = input
+        let names = known.sorted(by: NaturalOrder.precedes)
+        let numbers = Dictionary(uniqueKeysWithValues: zip(names, 0...))
+        let conditions = names.map { input.conditions[$0] ?? .silent }
+        let incarnations = names.map { input.registrations[$0]?.incarnation ?? 0 }
+        let lists = input.views.indices.map { (input.map?.members(of: $0 + 1) ?? []).map { numbers[$0]! } }
+        let members = input.views.map { $0?.members.compactMap { numbers[$0.node] } ?? [] }
+        let live = input.views.map { view -> [Int] in
+            guard let view, view.recovering.isEmpty else { return [] }
+            return view.members.compactMap { member in
+                numbers[member.node].flatMap {
+                    conditions[$0].answers && incarnations[$0] <= member.incarnation ? $0 : nil
+                }
+            }
+        }
+        var nodes = zip(names, conditions).map { name, condition in
+            let (host, isLeaving) = (input.address(of: name).host, input.policy.removed.contains(name))
+            let isTarget = !isLeaving && (condition == .steady || input.map == nil && condition.answers)
+            var node = Placement.Node(zone: input.zone(of: name) ?? host, host: host)
+            (node.isTarget, node.isLeaving) = (isTarget, isLeaving)
+            if let memory = input.memory?[name], memory.limitBytes > 0 {
+                node.roomBytes = memory.limitBytes / 100 * Planner.fillPercent - memory.usedBytes
+            } else if input.memory != nil, input.memory?[name] == nil {
+                node.isTarget = false
+            }
+            return node
+        }
+        var shardBytes = [Int](repeating: 0, count: lists.count)
+        for memory in (input.memory ?? [:]).values {
+            for (shard, bytes) in memory.shardBytes where shardBytes.indices.contains(shard - 1) {
+                shardBytes[shard - 1] = max(bytes, shardBytes[shard - 1])
+            }
+        }
+        var isDead = nodes.indices.map { conditions[$0] == .overdue || nodes[$0].isLeaving && !conditions[$0].answers }
+        var incoming = [Int](repeating: 0, count: names.count)
+        for shard in lists.indices where !live[shard].isEmpty {
+            for node in members[shard] { isDead[node] = false }
+            for node in lists[shard] where !live[shard].contains(node) {
+                incoming[node] += 1
+                nodes[node].roomBytes -= shardBytes[shard]
+            }
+        }
+        let replicas = Array(repeating: input.policy.replicas, count: lists.count)
+        placement = Placement(nodes: nodes, lists: lists, replicas: replicas, shardBytes: shardBytes)
+        placement.isMovable = lists.indices.map { shard in
+            let list = lists[shard]
+            return list.count == members[shard].count && list.allSatisfy(live[shard].contains)
+        }
+        placement.movesEachShardOnce = input.map != nil
+        (self.names, self.conditions, self.members, self.live) = (names, conditions, members, live)
+        (self.isDead, self.incoming) = (isDead, incoming)
+    }
+
+    // MARK: The steps
+
+    mutating func decide() {
+        let used = Set(placement.lists.joined()).filter { !placement.nodes[$0].isLeaving }.sorted()
+        let silent = used.filter { !conditions[$0].answers }
+        let isBraking = silent.count > max(1, used.count / 4)
+        var stuck = repair(isBraking: isBraking)
+        if isBraking {
+            reasons.append(.tooManySilent(nodes: silent.map { names[$0] }, of: used.count))
+        } else {
+            stuck += emptyAndSpread()
+        }
+        let hasMoved = placement.lists != placement.original
+        if hasMoved { placement.balance(copies: false) }
+        // A restart moves nothing: the others wait for a node that may come back.
+        let awaited = isBraking ? [] : silent.filter { !isDead[$0] }
+        let returned = names.indices.filter { conditions[$0] == .returned && !placement.nodes[$0].isLeaving }
+        if input.map == nil {
+            placement.spreadPrimaries()
+        } else if !hasMoved, !isBraking, awaited.isEmpty, !returned.contains(where: used.contains) {
+            placement.balance(copies: true)
+            if placement.lists == placement.original, !isCopying { placement.spreadPrimaries() }
+        }
+        if !awaited.isEmpty { reasons.append(.silent(nodes: awaited.map { names[$0] })) }
+        if !stuck.isEmpty { reasons.append(.noTarget(shards: Set(stuck).sorted().map { $0 + 1 })) }
+        if !placement.fullNodes.isEmpty { reasons.append(.full(nodes: placement.fullNodes.sorted().map { names[$0] })) }
+        // That is news only where it holds something back.
+        let waiting = returned.filter { !stuck.isEmpty || !used.contains($0) }
+        if !waiting.isEmpty, input.map != nil { reasons.append(.returned(nodes: waiting.map { names[$0] })) }
+    }
+
+    private var isCopying: Bool { names.indices.contains { incoming[$0] > 0 && conditions[$0].answers } }
+
+    /// The shards, those with the fewest live replicas first.
+    private var byUrgency: [Int] { live.indices.sorted { (live[$0].count, $0) < (live[$1].count, $1) } }
+
+    /// Replaces dead nodes, and gives each shard the policy's number of nodes.
+    /// - Returns: the shards for which no node was found.
+    private mutating func repair(isBraking: Bool) -> [Int] {
+        let replicas = input.policy.replicas
+        var (stuck, untouched): ([Int], [Int]) = ([], [])
+        for shard in byUrgency {
+            let list = placement.lists[shard]
+            var dead = list.filter { isDead[$0] }
+            if dead.isEmpty && list.count >= replicas { continue }
+            // An operator who removes all nodes of a shard needs others there, to recover it.
+            let isGivenUp = dead.count == list.count && list.allSatisfy { placement.nodes[$0].isLeaving }
+            if live[shard].isEmpty, input.views[shard]?.members.isEmpty == false, !isGivenUp {
+                untouched.append(shard + 1)
+                continue
+            }
+            while placement.lists[shard].count > replicas, let node = dead.popLast() {
+                placement.move(shard, from: node, to: nil)
+            }
+            let places: [Int?] = dead + Array(repeating: nil, count: max(0, replicas - list.count))
+            for old in places {
+                let isLast = placement.lists[shard].count { conditions[$0].answers } < 2
+                if isBraking && !isLast && old.map({ placement.nodes[$0].isLeaving }) != true { continue }
+                // A member that was to leave needs no copy.
+                if let member = live[shard].first(where: { placement.fits($0, shard, for: old, .zonesAndHosts) }) {
+                    placement.move(shard, from: old, to: member)
+                } else if !placement.place(shard, for: old, [.zonesAndHosts, .zones] + (isLast ? [.none] : [])) {
+                    stuck.append(shard)
+                }
+            }
+        }
+        if !untouched.isEmpty { reasons.append(.noLiveMember(shards: untouched.sorted())) }
+        return stuck
+    }
+
+    /// Takes replicas from nodes that leave, from lists that are too long, and from zones that have too many.
+    /// - Returns: the shards for which no node was found.
+    private mutating func emptyAndSpread() -> [Int] {
+        var (stuck, waiting): ([Int], [Int]) = ([], [])
+        for (shard, list) in placement.original.enumerated() where !list.isEmpty && list == placement.lists[shard] {
+            let leaving = list.first { placement.nodes[$0].isLeaving }
+            let isTooLong = list.count > input.policy.replicas
+            if !placement.isMovable[shard] {
+                if leaving != nil || isTooLong || placement.crowdsZone(shard) { waiting.append(shard + 1) }
+            } else if isTooLong {
+                placement.move(shard, from: leaving ?? placement.mostDispensable(shard), to: nil)
+            } else if let leaving {
+                if !placement.place(shard, for: leaving) { stuck.append(shard) }
+            } else {
+                placement.spread(shard)
+                if list == placement.lists[shard], placement.crowdsZone(shard) { stuck.append(shard) }
+            }
+        }
+        if !waiting.isEmpty { reasons.append(.notWhole(shards: waiting)) }
+        return stuck
+    }
+
+    // MARK: The next map
+
+    /// Takes as many of the moves as their nodes can copy. A node gets more when it has copied half, so maps are few.
+    mutating func plan() throws(ShardMapError) -> Plan {
+        var plan = Plan(reasons: reasons)
+        var lists = placement.lists
+        let isBusy = incoming.map { $0 > Planner.incomingMax / 2 }
+        for shard in byUrgency where lists[shard] != placement.original[shard] {
+            let before = placement.original[shard]
+            var gone = before.filter { !lists[shard].contains($0) }[...]
+            for new in lists[shard] where !before.contains(new) {
+                let old = gone.popFirst()
+                let move = Plan.Move(shard: shard + 1, from: old.map { names[$0] }, to: names[new])
+                let needsCopy = !live[shard].isEmpty && !live[shard].contains(new)
+                let isUrgent = live[shard].count == 1 && before.count > 1
+                if needsCopy, incoming[new] >= Planner.incomingMax || isBusy[new] && !isUrgent {
+                    plan.laterMoves.append(move)
+                    lists[shard] = lists[shard].compactMap { $0 == new ? old : $0 }
+                } else {
+                    plan.moves.append(move)
+                    if needsCopy { incoming[new] += 1 }
+                }
+            }
+            plan.moves += gone.map { Plan.Move(shard: shard + 1, from: names[$0], to: nil) }
+        }
+        let next = try makeMap(lists)
+        if input.map?.hasSameContent(as: next) != true { plan.map = next }
+        return plan
+    }
+
+    /// A node that is dead or removed stays in the map while a list or a view has it: clients need its address.
+    private func makeMap(_ lists: [[Int]]) throws(ShardMapError) -> ShardMap {
+        var isKept = names.indices.map { !isDead[$0] && !placement.nodes[$0].isLeaving }
+        for list in [lists, members].joined() { for node in list { isKept[node] = true } }
+        let kept = names.indices.filter { isKept[$0] }
+        var addresses: [String: NodeAddress] = [:]
+        var taken: Set<NodeAddress> = []
+        func incarnation(_ node: Int) -> UInt64 { input.registrations[names[node]]?.incarnation ?? 0 }
+        for node in kept.sorted(by: { (incarnation($0), $0) > (incarnation($1), $1) }) {
+            // A new node may have the address of a dead one, and a map has no address twice.
+            var address = input.address(of: names[node])
+            var port = 0
+            while !taken.insert(address).inserted {
+                port += 1
+                address = NodeAddress(host: "address-taken.invalid", port: port)
+            }
+            addresses[names[node]] = address
+        }
+        var zones: [String: String] = [:]
+        for node in kept { zones[names[node]] = input.zone(of: names[node]) }
+        return try ShardMap(
+            after: input.map,
+            hashTags: input.map?.hashTags ?? input.hashTags,
+            minMembers: input.policy.minMembers,
+            nodes: addresses,
+            zones: zones,
+            lists: lists.map { $0.map { names[$0] } }
+        )
+    }
+}

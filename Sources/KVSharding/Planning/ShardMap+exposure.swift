@@ -1,0 +1,27 @@
+extension ShardMap {
+    /// Shards of several replicas that one failure takes away.
+    package struct Exposure: Sendable, Hashable {
+        /// `host 10.0.0.1` or `zone a`.
+        package let place: String
+        /// Ascending.
+        package let shards: [Int]
+
+        package var summary: String { "all replicas are in \(place), and fail together" }
+    }
+
+    /// The shards whose replicas share a host or a zone, though the map has others. Hosts come first.
+    package var exposures: [Exposure] {
+        let hosts = nodes.mapValues(\.host)
+        let zones = Dictionary(uniqueKeysWithValues: nodes.keys.map { ($0, zone(of: $0)!) })
+        let groups = [("host", hosts), ("zone", zones)].filter { Set($0.1.values).count > 1 }
+        var found: [String: [Int]] = [:]
+        for shard in shards where members(of: shard).count > 1 {
+            let list = members(of: shard)
+            guard
+                let (kind, group) = groups.first(where: { _, group in list.allSatisfy { group[$0] == group[list[0]] } })
+            else { continue }
+            found["\(kind) \(group[list[0]]!)", default: []].append(shard)
+        }
+        return found.sorted { NaturalOrder.precedes($0.key, $1.key) }.map { Exposure(place: $0, shards: $1) }
+    }
+}

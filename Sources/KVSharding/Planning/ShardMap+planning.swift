@@ -1,0 +1,145 @@
+/// The maps that follow this one when nodes come and go. Each has the next epoch, if this one has an epoch. Each
+/// spreads the replicas over zones and hosts, and the primaries over the nodes.
+///
+/// A node that goes keeps its address until others have its shards: clients still read them there.
+extension ShardMap {
+    /// Gives the shards of `old` to `new`, a node that the map does not have yet. Others take those that the new node's
+    /// zone or host has already.
+    package func replacing(
+        _ old: String,
+        by new: String,
+        at address: NodeAddress,
+        zone: String? = nil
+    ) throws(ShardMapError) -> ShardMap {
+        try requireNode(old)
+        let grown = try with(new, at: address, zone: zone)
+        let names = grown.nodeNames
+        let (giver, taker) = (names.firstIndex(of: old)!, names.firstIndex(of: new)!)
+        var placement = grown.placement(leaving: old)
+        for shard in shards(of: old) { placement.move(shard - 1, from: giver, to: taker) }
+        let exchanged = placement.lists
+        placement.spreadAll()
+        if placement.lists != exchanged { placement.balance(towards: [taker], copies: true) }
+        return try next(placement, of: grown)
+    }
+
+    /// Gives a new node its share of the shards, from those that have most.
+    package func adding(_ node: String, at address: NodeAddress, zone: String? = nil) throws(ShardMapError) -> ShardMap
+    {
+        let grown = try with(node, at: address, zone: zone)
+        var placement = grown.placement()
+        placement.spreadAll()
+        placement.balance(towards: [grown.nodeNames.firstIndex(of: node)!], copies: true)
+        return try next(placement, of: grown)
+    }
+
+    /// Gives the shards of a node to those that have fewest. A shard that all other nodes have already has a replica
+    /// less.
+    package func emptying(_ node: String) throws(ShardMapError) -> ShardMap {
+        try requireNode(node)
+        var placement = placement(leaving: node)
+        let old = nodeNames.firstIndex(of: node)!
+        for shard in shards(of: node) where !placement.place(shard - 1, for: old, [.zonesAndHosts, .zones, .none]) {
+            guard members(of: shard).count > 1 else {
+                throw ShardMapError(place: "shards.\"\(shard)\"", message: "no other node can have it: add one first")
+            }
+            placement.move(shard - 1, from: old, to: nil)
+        }
+        placement.spreadAll()
+        placement.balance(copies: false)
+        return try next(placement, of: self)
+    }
+
+    /// Leaves out a node that has no shards.
+    package func dropping(_ node: String) throws(ShardMapError) -> ShardMap {
+        try requireNode(node)
+        let nodes = nodes.filter { $0.key != node }
+        return try ShardMap(after: self, minMembers: minMembers, nodes: nodes, zones: zones, lists: lists)
+    }
+
+    /// The same map, to follow a later one.
+    package func renumbered(after later: ShardMap) -> ShardMap {
+        // What is valid stays so with another number.
+        (try? ShardMap(
+            after: later,
+            hashTags: hashTags,
+            minMembers: minMembers,
+            nodes: nodes,
+            zones: zones,
+            lists: lists
+        )) ?? self
+    }
+
+    /// A map with the next epoch.
+    /// - Parameters:
+    ///   - previous: nil = it is a cluster's first map.
+    ///   - hashTags: nil = as in the previous map.
+    ///   - lists: each shard's nodes.
+    init(
+        after previous: ShardMap?,
+        hashTags: Bool? = nil,
+        minMembers: Int?,
+        nodes: [String: NodeAddress],
+        zones: [String: String],
+        lists: [[String]]
+    ) throws(ShardMapError) {
+        try self.init(
+            epoch: previous?.epoch.map { $0 + 1 },
+            numShards: lists.count,
+            hashTags: hashTags ?? previous?.hashTags ?? true,
+            minMembers: minMembers,
+            nodes: nodes,
+            zones: zones,
+            members: Dictionary(uniqueKeysWithValues: zip(1..., lists))
+        )
+    }
+
+    private var lists: [[String]] { shards.map(members) }
+
+    /// The map for the planner, with its nodes in the order of `nodeNames`.
+    func placement(leaving: String? = nil) -> Placement {
+        let names = nodeNames
+        let numbers = Dictionary(uniqueKeysWithValues: zip(names, 0...))
+        let lists = lists.map { $0.map { numbers[$0]! } }
+        let nodes = names.map {
+            Placement.Node(
+                zone: zone(of: $0)!,
+                host: self.nodes[$0]!.host,
+                isTarget: $0 != leaving,
+                isLeaving: $0 == leaving
+            )
+        }
+        return Placement(nodes: nodes, lists: lists, replicas: lists.map(\.count))
+    }
+
+    /// - Parameter map: the one that the placement was made from.
+    private func next(_ placement: consuming Placement, of map: ShardMap) throws(ShardMapError) -> ShardMap {
+        placement.spreadPrimaries()
+        let names = map.nodeNames
+        let lists = placement.lists.map { $0.map { names[$0] } }
+        return try ShardMap(after: self, minMembers: minMembers, nodes: map.nodes, zones: map.zones, lists: lists)
+    }
+
+    private func requireNode(_ name: String) throws(ShardMapError) {
+        guard nodes[name] == nil else { return }
+        throw ShardMapError(
+            place: "nodes",
+            message: "there is no node \(name); there are \(nodeNames.joined(separator: ", "))"
+        )
+    }
+
+    /// The same map with one more node, which has no shards.
+    private func with(_ new: String, at address: NodeAddress, zone: String?) throws(ShardMapError) -> ShardMap {
+        guard nodes[new] == nil else {
+            throw ShardMapError(place: "nodes", message: "\(new) is there already: a new node needs a new name")
+        }
+        var (nodes, zones) = (nodes, zones)
+        nodes[new] = address
+        zones[new] = zone
+        return try ShardMap(after: self, minMembers: minMembers, nodes: nodes, zones: zones, lists: lists)
+    }
+}
+
+extension Placement {
+    fileprivate mutating func spreadAll() { for shard in lists.indices { spread(shard) } }
+}
