@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
 # Restarts all nodes of a cluster, one after the other, so that no call fails.
 #
-#   scripts/rolling-restart.sh SHARDMAP COMMAND…
+#   scripts/rolling-restart.sh URL|SHARDMAP COMMAND…
 #
 # For each node: waits until `shardkv status` says ready, then runs COMMAND, which has to end the node's server by
 # SIGTERM and start it again. {} in it is the node's name:
 #
-#   scripts/rolling-restart.sh /etc/shardkv/map.json ssh {} sudo systemctl restart shardkv@{}
+#   scripts/rolling-restart.sh shardkv://10.0.0.1:9000,10.0.0.2:9000 ssh {} sudo systemctl restart shardkv@{}
 #
 # SIGTERM is all that a server needs: it hands its shards to the other nodes, sends its clients there, and ends. Stops,
-# and says why, where COMMAND fails or something is wrong with the cluster for ten minutes.
+# and says why, where COMMAND fails or something is wrong with the cluster for ten minutes in which no
+# copy gets further.
 #
 # SHARDKV_BINARY=PROGRAM uses that program instead of the installed one.
 set -euo pipefail
@@ -26,14 +27,27 @@ case ${1:-} in
     exit 0
     ;;
 esac
-[ $# -ge 2 ] || fail "usage: rolling-restart.sh SHARDMAP COMMAND…"
+[ $# -ge 2 ] || fail "usage: rolling-restart.sh URL|SHARDMAP COMMAND…"
 shardkv=${SHARDKV_BINARY:-shardkv}
-export SHARDKV_SHARDMAP=$1
+case $1 in
+*://*) cluster=(--url "$1") ;;
+*) cluster=(--shardmap "$1") ;;
+esac
 shift
 
+# One node's address is enough: the others are known before it restarts.
+map=$(mktemp)
+trap 'rm -f "$map"' EXIT
+"$shardkv" shardmap get "${cluster[@]}" >"$map"
+[ "${cluster[0]}" = --shardmap ] || cluster=(--shardmap "$map")
+
 await_ready() {
-    local status told="" deadline=$((SECONDS + 600))
-    until status=$("$shardkv" status --wait-ready 10) && [ "${status%%$'\n'*}" = ready ]; do
+    local status copied last="" told="" deadline=$((SECONDS + 600))
+    until status=$("$shardkv" status --wait-ready 10 "${cluster[@]}") && [ "${status%%$'\n'*}" = ready ]; do
+        # A copy shows as "3 from n1 (120 keys, …)".
+        copied=$(grep -oE '[0-9]+ from [^ ]+ \([0-9]+ keys' <<<"$status" || true)
+        [ "$copied" = "$last" ] || deadline=$((SECONDS + 600))
+        last=$copied
         [ $SECONDS -lt $deadline ] || fail "the cluster is not ready: ${status%%$'\n'*}"
         [ "${status%%$'\n'*}" = "$told" ] || echo "waiting: ${status%%$'\n'*}" >&2
         told=${status%%$'\n'*}
@@ -41,7 +55,7 @@ await_ready() {
     done
 }
 
-for node in $("$shardkv" shardmap show --nodes "$SHARDKV_SHARDMAP"); do
+for node in $("$shardkv" shardmap show --nodes "$map"); do
     await_ready
     echo "restarting $node"
     "${@//\{\}/$node}"

@@ -66,6 +66,15 @@ extension ClusterClient {
         _ = time.after(milliseconds: UInt64(random.fraction * 100)) { self.fetchMap() }
     }
 
+    /// Fetches the map anew if a view shows that a node has moved, as it may in a planned cluster.
+    func noticeAddresses(in view: View) {
+        guard !mapFetch.seeds.isEmpty, let map = shardMap, let epoch = mapEpoch else { return }
+        let hasMoved = view.members.contains { member in
+            map.nodes[member.node].map { $0 != NodeAddress(host: member.address, port: Int(member.port)) } ?? false
+        }
+        if hasMoved { noticeEpoch(epoch + 1) }
+    }
+
     /// From the first server that answers.
     private func fetchMap() {
         let known = shardMap?.nodeNames ?? []

@@ -103,5 +103,6 @@ extension ClusterClient {
         for member in view.members + view.joining { sender.learn(member) }
         guard routing.withLock({ $0.learn(view) }) else { return }
         viewSearch.found(view.shard)
+        noticeAddresses(in: view)
     }
 }

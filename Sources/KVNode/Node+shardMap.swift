@@ -8,9 +8,10 @@ extension Node {
     func shardMap(_ request: GetShardMapRequest) throws(RPCError) -> GetShardMapResponse {
         let (map, epoch) = replication.withLock { ($0.map, $0.epoch) }
         guard let map else {
+            let waiting = policy.map { ": the first one waits until \($0.nodeCount) nodes run and reach each other" }
             throw RPCError(
                 .unavailable,
-                "the server has no shard map yet",
+                "the server has no shard map yet\(waiting ?? "")",
                 reason: .notReady,
                 retryAfterMilliseconds: 10
             )

@@ -24,7 +24,7 @@ struct RootCommand: AsyncParsableCommand {
             """,
         version: "shardkv \(Version.current)",
         subcommands: [
-            ServerCommand.self,
+            ServerCommand.self, InitCommand.self, NodeCommand.self, PlanCommand.self, PolicyCommand.self,
             GetCommand.self, SetCommand.self, DeleteCommand.self, IncrementCommand.self, ShellCommand.self,
             ContentsCommand.self,
             StatusCommand.self, ExplainCommand.self, RecoverCommand.self, StressCommand.self, ShardMapCommand.self,

@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVNode
 import KVSharding
 
 extension ShardMapCommand {
@@ -6,7 +7,8 @@ extension ShardMapCommand {
         static let configuration = CommandConfiguration(
             abstract: "Check a shard map and name every fault with its place.",
             discussion: """
-                Exit code 0 for a valid map; 2, with one fault a line on standard error, for any other.
+                Exit code 0 for a valid map; 2, with one fault a line on standard error, for any other. A note \
+                names the shards that the failure of one host or zone takes away.
 
                 EXAMPLES
                   $ shardkv shardmap check map.json
@@ -23,6 +25,9 @@ extension ShardMapCommand {
         func run() throws {
             let map = try input.load()
             try StandardStream.output.write("\(input.file): valid: \(ShardMapReport(map).summary)\n")
+            for exposure in map.exposures {
+                try StandardStream.output.write("note: \(Problem.exposed(exposure).text)\n")
+            }
         }
     }
 }

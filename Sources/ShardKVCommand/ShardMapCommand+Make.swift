@@ -6,14 +6,14 @@ extension ShardMapCommand {
         static let configuration = CommandConfiguration(
             abstract: "Make a shard map and print it.",
             discussion: """
-                Nodes are named n1, n2, … and listen on consecutive ports. Each shard gets --replicas random nodes; \
-                with --stripe, shard i gets the nodes i, i+1, … in turn, which balances the nodes exactly.
+                Nodes are named n1, n2, … and listen on consecutive ports. The replicas of a shard go to different \
+                zones and hosts. All nodes get equally many replicas and primaries.
 
                 EXAMPLES
-                  shardkv shardmap make --nodes 5 --shards 10 --replicas 3 --stripe > map.json
+                  shardkv shardmap make --nodes 5 --shards 10 --replicas 3 > map.json
                   shardkv shardmap make --nodes 9 --shards 30 --replicas 1 --max-replicas 3
                   shardkv shardmap make --nodes 3 --shards 9 --replicas 2 --base-port 7000
-                  shardkv shardmap make --nodes 3 --shards 64 --replicas 2 --stripe --address 10.0.0.1,10.0.0.2,10.0.0.3
+                  shardkv shardmap make --nodes 3 --shards 64 --replicas 2 --address 10.0.0.1,10.0.0.2,10.0.0.3
                 """
         )
 
@@ -29,11 +29,14 @@ extension ShardMapCommand {
         @Option(parsing: .unconditional, help: "Give each shard a random number of nodes from --replicas to this.")
         var maxReplicas: Int?
 
-        @Flag(help: "Place shards round-robin, not at random.")
+        @Flag(help: "Give shard i the nodes i, i+1, … in turn, if that spreads it over the zones and hosts.")
         var stripe = false
 
         @Option(help: "One host, or several with commas. The nodes are spread over them round-robin.")
         var address = ShardMapGenerator.defaultAddress
+
+        @Option(help: "The zones of the hosts, with commas. They repeat if there are more hosts.")
+        var zones: String?
 
         @Option(parsing: .unconditional, help: "The port of each host's first node; its next ones have the next ports.")
         var basePort = ShardMapGenerator.defaultBasePort
@@ -45,7 +48,7 @@ extension ShardMapCommand {
         var seed: UInt64?
 
         func run() throws {
-            let generator = ShardMapGenerator(
+            var generator = ShardMapGenerator(
                 nodes: nodes,
                 shards: shards,
                 replicas: replicas,
@@ -55,6 +58,7 @@ extension ShardMapCommand {
                 basePort: basePort,
                 epoch: epoch
             )
+            generator.zones = zones
             var random = SeededRandom(seed: seed ?? .random(in: .min ... .max))
             let map = try ShardMapCommand.orFaults { () throws(ShardMapError) in try generator.generate(using: &random)
             }

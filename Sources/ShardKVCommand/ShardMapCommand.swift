@@ -12,12 +12,12 @@ struct ShardMapCommand: ParsableCommand {
             read the same map and follow its changes.
 
             EXAMPLES
-              shardkv shardmap make --nodes 5 --shards 10 --replicas 3 --stripe > map.json
+              shardkv shardmap make --nodes 5 --shards 10 --replicas 3 > map.json
               shardkv shardmap check map.json
               shardkv shardmap show map.json
             """,
         subcommands: [
-            Make.self, Check.self, Show.self, Publish.self, Replace.self, Add.self, Remove.self,
+            Make.self, Check.self, Show.self, Get.self, Publish.self, Replace.self, Add.self, Remove.self,
         ]
     )
 

@@ -30,6 +30,7 @@ extension Logger {
             notice("shard \(shard): copying from \(source) failed: \(failure.message)")
         case .registryFailed(let message): error("the registry fails, so no view changes: \(message)")
         case .registryBack: notice("the registry works again")
+        case .planned(let epoch, let summary): notice("the planner has written shard map \(epoch): \(summary)")
         case .diskFails(let reason):
             error("some records do not reach the disk; the node continues in memory: \(reason)")
         case .memoryFull(let limitBytes):

@@ -15,6 +15,11 @@ package actor MapPublisher {
         case refused(String)
     }
 
+    /// Why a planned cluster takes no map.
+    package static let plannedRefusal =
+        "the cluster is planned: start a node to add it, or run shardkv node remove; "
+        + "shardkv policy --mode file returns to map files"
+
     private static let earlierMax = 64
 
     private let membership: Membership
@@ -23,20 +28,16 @@ package actor MapPublisher {
 
     /// - Parameter isChange: the file was changed while this server followed it.
     package func publish(_ map: ShardMap, isChange: Bool, routing: KeyRouting) async throws(RegistryError) -> Outcome {
-        if map.hashTags != routing.hashTags {
-            let state = "hashTags is \(map.hashTags), and the cluster began with \(routing.hashTags)"
-            return .refused("\(state), which never changes: restore a backup into a new cluster")
-        }
-        if map.numShards != routing.shardCount {
-            return .refused(
-                "numShards is \(map.numShards), and the cluster has \(routing.shardCount) shards, which never changes: write the data to a new cluster"
-            )
-        }
         while true {
             let snapshot = try await membership.registry.read()
+            let policy = snapshot.entries.first { $0.key == ClusterPolicy.key }.flatMap {
+                ClusterPolicy(json: $0.value)
+            }
+            if policy?.isPlanned == true { return .isOld(Self.plannedRefusal) }
+            if let refusal = Self.judge(map, by: routing) { return refusal }
             let entry = snapshot.entries.first { $0.key == "map" }
             let earlierEntry = snapshot.entries.first { $0.key == "maps" }
-            let earlier =
+            var earlier =
                 earlierEntry.map { String(decoding: $0.value, as: UTF8.self).split(separator: " ").map(String.init) }
                 ?? []
             let mark = String(map.fingerprint, radix: 16)
@@ -47,6 +48,9 @@ package actor MapPublisher {
                 {
                     return outcome
                 }
+                // The planner keeps no list of its maps.
+                let last = String(current.fingerprint, radix: 16)
+                if !earlier.contains(last) { earlier.append(last) }
             }
             let marks = (earlier.filter { $0 != mark } + [mark]).suffix(Self.earlierMax).joined(separator: " ")
             let outcomes = try await membership.registry.replace([
@@ -55,6 +59,20 @@ package actor MapPublisher {
             ])
             if case .written? = outcomes.first { return .inForce }
         }
+    }
+
+    /// Nil = the map routes keys as the cluster does.
+    private static func judge(_ map: ShardMap, by routing: KeyRouting) -> Outcome? {
+        if map.hashTags != routing.hashTags {
+            let state = "hashTags is \(map.hashTags), and the cluster began with \(routing.hashTags)"
+            return .refused("\(state), which never changes: restore a backup into a new cluster")
+        }
+        if map.numShards != routing.shardCount {
+            return .refused(
+                "numShards is \(map.numShards), and the cluster has \(routing.shardCount) shards, which never changes: write the data to a new cluster"
+            )
+        }
+        return nil
     }
 
     /// Nil = it is to be put in force.

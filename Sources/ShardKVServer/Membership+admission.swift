@@ -14,9 +14,11 @@ extension Membership {
     /// - Parameter map: that of this server's file; a lost registry names no nodes.
     func seekAdmission(map: ShardMap?, tls: TLSOptions?) async throws(RegistryError) -> Admission {
         var addresses = map?.nodes ?? [:]
-        for entry in try await registry.read().entries where entry.key.hasPrefix("node/") {
-            guard let registration = NodeRegistration(json: entry.value) else { continue }
-            addresses[String(entry.key.trimmingPrefix("node/"))] = registration.address
+        let record = try await ClusterRecord(reading: registry)
+        let inUse = record.nodesInUse.union([node])
+        // The address of a removed node may belong to another program now, whatever an old file says.
+        for (name, registration) in record.registrations {
+            addresses[name] = inUse.contains(name) ? registration.node.address : nil
         }
         let hellos = await Self.hellos(at: addresses, tls: tls)
         let admission = Admission(node: node, registry: registry.location, entries: try await registry.read().entries)

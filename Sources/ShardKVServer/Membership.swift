@@ -7,6 +7,15 @@ package struct Membership: Sendable {
     let node: String
     package let process: UInt64
 
+    /// For a command that reads and writes the registry, and is no node.
+    package init(operatorOf registry: any Registry) { self.init(registry: registry, node: "an operator", process: 1) }
+
+    private init(registry: any Registry, node: String, process: UInt64) {
+        self.registry = registry
+        self.node = node
+        self.process = process
+    }
+
     /// - Parameter openRegistry: returns nil for the registry of the shard map's file on this machine.
     package static func join(
         openRegistry: () throws(RegistryError) -> (any Registry)?,
@@ -59,9 +68,11 @@ package struct Membership: Sendable {
 
     /// Publishes the node's address, and the process that serves as the node from now on.
     /// - Returns: the node's incarnation.
-    func register(at address: NodeAddress, disk: NodeRegistration.Disk?) async throws(RegistryError) -> UInt64 {
+    func register(at address: NodeAddress, zone: String?, disk: NodeRegistration.Disk?) async throws(RegistryError)
+        -> UInt64
+    {
         let key = "node/\(node)"
-        let value = NodeRegistration(address: address, process: process, disk: disk).json
+        let value = NodeRegistration(address: address, process: process, zone: zone, disk: disk).json
         while true {
             let expected = try await entry(key)?.revision ?? 0
             let outcomes = try await registry.replace([RegistryChange(key: key, expected: expected, value: value)])

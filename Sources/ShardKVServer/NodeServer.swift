@@ -17,7 +17,8 @@ import Synchronization
 /// drives them.
 package final class NodeServer: Sendable {
     package struct Configuration: Sendable {
-        let shardMapPath: String
+        /// Nil = the server follows the registry alone.
+        let shardMapPath: String?
         let node: String
         let version: String
         let security: ServerSecurity
@@ -25,6 +26,10 @@ package final class NodeServer: Sendable {
         package var openRegistry: @Sendable () throws(RegistryError) -> (any Registry)? = { nil }
         /// Nil = the registry needs no TLS.
         package var etcdSecurity: EtcdSecurity?
+        /// Where others reach a node of a planned cluster; nil = where it listens, or at the host's name.
+        package var address: ListenAddress?
+        /// In a planned cluster; nil = the node's host.
+        package var zone: String?
         package var grpcListen: ListenAddress?
         /// Nil = the registry has the cluster's secret.
         package var fileSecret: String?
@@ -39,7 +44,7 @@ package final class NodeServer: Sendable {
         package var ablations: Ablations = []
 
         /// - Parameter version: of the program.
-        package init(shardMapPath: String, node: String, version: String, security: ServerSecurity) {
+        package init(shardMapPath: String?, node: String, version: String, security: ServerSecurity) {
             self.shardMapPath = shardMapPath
             self.node = node
             self.version = version
@@ -66,18 +71,18 @@ package final class NodeServer: Sendable {
     private let server: EpollServer
     private let data: DataDirectory?
     private let security: SecurityFollower
-    private let file: Mutex<ShardMapFile>
+    private let file: Mutex<ShardMapFile?>
     /// The revision up to which the registry was read at the start.
     private let revision: UInt64
 
     /// Joins the cluster, binds the address and starts to answer.
     package static func start(_ configuration: Configuration, logger: Logger) async throws(StartFailure) -> NodeServer {
-        var file = ShardMapFile(path: configuration.shardMapPath)
+        var file = configuration.shardMapPath.map(ShardMapFile.init(path:))
         let (map, fault) = firstLook(&file)
         do throws(RegistryError) {
             let membership = try await Membership.join(
                 openRegistry: configuration.openRegistry,
-                mapPath: configuration.shardMapPath,
+                mapPath: configuration.shardMapPath ?? "",
                 map: map,
                 node: configuration.node
             )
@@ -89,8 +94,9 @@ package final class NodeServer: Sendable {
         } catch { throw StartFailure(error.message) }
     }
 
-    private static func firstLook(_ file: inout ShardMapFile) -> (ShardMap?, String?) {
-        switch file.poll(now: SteadyClock.wall.milliseconds) {
+    private static func firstLook(_ file: inout ShardMapFile?) -> (ShardMap?, String?) {
+        switch file?.poll(now: SteadyClock.wall.milliseconds) {
+        case nil: (nil, nil)
         case .changed(let map, _): (map, nil)
         case .refused(let error): (nil, error.summary)
         case .unchanged, .restored: preconditionFailure("the first look at a shard map finds one or an error")
@@ -101,7 +107,7 @@ package final class NodeServer: Sendable {
         _ configuration: Configuration,
         _ logger: Logger,
         _ membership: Membership,
-        _ file: ShardMapFile,
+        _ file: ShardMapFile?,
         _ map: ShardMap?,
         _ fault: String?
     ) async throws(RegistryError) {
@@ -116,36 +122,37 @@ package final class NodeServer: Sendable {
             etcd: configuration.etcdSecurity,
             logger
         )
-        if map == nil, try await membership.entry("map") == nil {
-            throw RegistryError(.unusable, "shard map \(configuration.shardMapPath): \(fault ?? "")")
+        let path = configuration.shardMapPath ?? ""
+        let found = try await configuration.awaitCluster(in: membership.registry, logger)
+        if map == nil, found.map == nil, !found.isPlanned {
+            throw RegistryError(.unusable, "shard map \(path): \(fault ?? "")")
         }
         let peerCredentials = configuration.security.isMapSecure ? configuration.security.peerCredentials : nil
         let peerTLS = peerCredentials.map { TLSOptions(credentials: $0, serverName: .node) }
         let admission = try await membership.seekAdmission(map: map, tls: peerTLS)
-        let identity = try await membership.identity(routing: map?.routing, fileSecret: configuration.fileSecret)
-            .unlocked(by: configuration.fileSecret)
-        var mapError = fault ?? ""
+        let planned = found.isPlanned ? found.policy.map { KeyRouting(shardCount: $0.shardCount, hashTags: true) } : nil
+        let identity = try await membership.identity(
+            routing: planned ?? map?.routing,
+            fileSecret: configuration.fileSecret
+        )
+        .unlocked(by: configuration.fileSecret)
+        var mapError = found.isPlanned ? "" : fault ?? ""
         if let map {
             switch try await publisher.publish(map, isChange: false, routing: identity.routing) {
             case .inForce: break
-            case .isOld(let why): logger.notice("\(configuration.shardMapPath) has no effect: \(why)")
+            case .isOld(let why): logger.notice("\(path) has no effect: \(why)")
             case .refused(let why): mapError = why
             }
         }
-        guard let entry = try await membership.entry("map"), let inForce = try? ShardMap(json: entry.value) else {
-            throw membership.damaged("map")
-        }
-        // Where each node has a file of its own, that says where it listens.
-        guard let address = map?.nodes[configuration.node] ?? inForce.nodes[configuration.node] else {
-            throw RegistryError(
-                .unusable,
-                "the shard map has no node \(configuration.node), only \(inForce.nodeNames.listed): give it a place first, "
-                    + "with shardkv shardmap add \(configuration.node) --address HOST:PORT"
-            )
+        let record = try await ClusterRecord(reading: membership.registry)
+        let isOneMachine = membership.registry is DirectoryRegistry
+        let (address, listen) = try configuration.place(in: record, file: map, isOneMachine: isOneMachine)
+        if record.isPlanned, record.policy?.removed.contains(configuration.node) == true {
+            logger.warning("this node was removed, and gets no shards: shardkv node add \(configuration.node)")
         }
         if !mapError.isEmpty {
-            self.file.withLock { $0.follower.forgetMap() }
-            logger.error("\(configuration.shardMapPath) is refused, the map in force stays: \(mapError)")
+            self.file.withLock { $0?.follower.forgetMap() }
+            logger.error("\(path) is refused, the map in force stays: \(mapError)")
         }
 
         let times = ReplicationTimes()
@@ -182,10 +189,10 @@ package final class NodeServer: Sendable {
         )
         self.node = node
         node.setMapError(mapError)
-        server = Self.makeServer(configuration, at: address, logger, node, environment.dialer)
+        server = Self.makeServer(configuration, at: listen, logger, node, environment.dialer)
         server.setServing(false)
         try Self.listen(server, configuration, membership, logger)
-        let incarnation = try await membership.register(at: address, disk: data?.found.disk)
+        let incarnation = try await membership.register(at: address, zone: configuration.zone, disk: data?.found.disk)
         if let reason = data?.begin(incarnation: incarnation) {
             throw RegistryError(.unusable, "\(configuration.node) can't write to its data directory: \(reason)")
         }
@@ -249,7 +256,10 @@ package final class NodeServer: Sendable {
             let grpc = configuration.grpcListen.map { _ in bound.removeLast() }
             logger.info(
                 "listening on \(bound.map(\.description).joined(separator: " and "))",
-                metadata: ["shardmap": "\(configuration.shardMapPath)", "registry": "\(membership.registry.location)"]
+                metadata: [
+                    "shardmap": "\(configuration.shardMapPath ?? "none")",
+                    "registry": "\(membership.registry.location)",
+                ]
             )
             if let grpc { logger.info("serving gRPC on \(grpc)") }
         } catch {
@@ -397,8 +407,15 @@ package final class NodeServer: Sendable {
     // MARK: The shard map's file
 
     private func followFile() async {
-        switch file.withLock({ $0.poll(now: SteadyClock.wall.milliseconds) }) {
-        case .unchanged: break
+        let isPlanned = node.policy != nil
+        if isPlanned {
+            // The file says nothing about the map in force now, so a later one need not follow from it.
+            file.withLock { $0?.follower.forgetMap() }
+            node.setMapError("")
+        }
+        switch file.withLock({ $0?.poll(now: SteadyClock.wall.milliseconds) }) {
+        case nil, .unchanged: break
+        case .refused where isPlanned: break
         case .restored:
             node.setMapError("")
             logger.info("the shard map's file is good again")
@@ -418,7 +435,7 @@ package final class NodeServer: Sendable {
                     node.setMapError("")
                     logger.notice("the changed shard map has no effect: \(why)")
                 case .refused(let why):
-                    file.withLock { $0.follower.forgetMap() }
+                    file.withLock { $0?.follower.forgetMap() }
                     refuse(why)
                 }
                 return

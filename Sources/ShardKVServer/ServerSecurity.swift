@@ -83,6 +83,13 @@ package struct ServerSecurity: Sendable {
         }
     }
 
+    /// The listener that an option puts in the place of the node's address; nil = there is none.
+    var listenerOfAddress: ListenAddress? {
+        if credentials != nil, tlsListen == nil || plain == PlainListener.none { return tlsListen }
+        if case .at(let address)? = plain { return address }
+        return nil
+    }
+
     /// The nodes' addresses in the shard map speak TLS, and so does this server to the others.
     var isMapSecure: Bool {
         mode != .allow && credentials != nil

@@ -35,6 +35,10 @@ extension Problem {
         case certificateExpires = "certificate_expires"
         case clockDiffers = "clock_differs"
 
+        // Where the replicas are.
+        case shardsExposed = "shards_exposed"
+        case plannerWaits = "planner_waits"
+
         /// A kind that only a newer server knows.
         case other
     }
@@ -187,7 +191,8 @@ extension Problem {
     /// - Parameters:
     ///   - shardCount: how many shards the map gives to the node.
     ///   - hasEnded: its process is known to have ended. Otherwise only the network may fail.
-    package static func nodeDown(_ node: String, shardCount: Int, hasEnded: Bool) -> Problem {
+    ///   - isPlanned: a planner has a note, which says what it does about the node.
+    package static func nodeDown(_ node: String, shardCount: Int, hasEnded: Bool, isPlanned: Bool = false) -> Problem {
         let lack = "\(shardCount) shard\(shardCount == 1 ? " lacks" : "s lack") a replica"
         let first = hasEnded ? "start it, or" : "check its machine and the network to it; if it is gone for good,"
         let then =
@@ -199,7 +204,7 @@ extension Problem {
             .warning,
             nodes: [node],
             "\(node) does not answer, and \(shardCount > 0 ? lack : "has no shard")",
-            remedy: "\(first) \(then)"
+            remedy: "\(first) \(isPlanned ? "leave it to the planner: see shardkv plan" : then)"
         )
     }
 

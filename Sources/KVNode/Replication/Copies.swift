@@ -10,7 +10,13 @@ final class Copies: Sendable {
         var bytes = 0
     }
 
+    /// Copies of several pages at a time. They share the rate, so with few of them the first shards are whole early.
+    private static let longCopiesMax = 2
+    /// A shard that lacks no replica is copied so many times more slowly.
+    private static let balancingSlowdown = 4
+
     let pageBytes: Int
+    private let turns = Mutex<(taken: Int, waiting: [(members: Int, body: @Sendable () -> Void)])>((0, []))
     private let pacer: Mutex<CopyPacer>
     /// The running copies, by shard.
     private let running = Mutex<[Int: Progress]>([:])
@@ -38,5 +44,32 @@ final class Copies: Sendable {
     func progress(of shard: Int) -> Progress? { running.withLock { $0[shard] } }
 
     /// How many milliseconds a copy must wait after a page of this size.
-    func pause(after bytes: Int, now: MonotonicTime) -> UInt64 { pacer.withLock { $0.pause(after: bytes, now: now) } }
+    /// - Parameter isRepair: the shard lacks a replica.
+    func pause(after bytes: Int, isRepair: Bool, now: MonotonicTime) -> UInt64 {
+        pacer.withLock { $0.pause(after: isRepair ? bytes : bytes * Self.balancingSlowdown, now: now) }
+    }
+
+    /// Runs `body` when few enough long copies run. The copy calls `endTurn` at its end.
+    /// - Parameter members: those of the shard. The shards with the fewest go first.
+    func takeTurn(members: Int, _ body: @escaping @Sendable () -> Void) {
+        let isFree = turns.withLock { turns in
+            guard turns.taken < Self.longCopiesMax else {
+                let place = turns.waiting.firstIndex { $0.members > members } ?? turns.waiting.count
+                turns.waiting.insert((members, body), at: place)
+                return false
+            }
+            turns.taken += 1
+            return true
+        }
+        if isFree { body() }
+    }
+
+    func endTurn() {
+        let next: (@Sendable () -> Void)? = turns.withLock { turns in
+            if !turns.waiting.isEmpty { return turns.waiting.removeFirst().body }
+            turns.taken -= 1
+            return nil
+        }
+        next?()
+    }
 }

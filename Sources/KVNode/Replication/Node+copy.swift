@@ -48,11 +48,22 @@ struct ShardCopier: Sendable {
                 visit(page)
                 let bytes = page.values.reduce(0) { $0 + $1.key.count + $1.value.count }
                 node.copies.count(keys: page.values.count, bytes: bytes, of: shard)
+                let (members, isRepair) = node.replication.withLock { $0.urgency(of: shard) }
                 @Sendable func next() {
                     guard !page.nextPageToken.isEmpty else { return completion(.success(())) }
-                    copy(part, from: page.nextPageToken, visit: visit, completion)
+                    guard token.isEmpty, part.part == .records else {
+                        return copy(part, from: page.nextPageToken, visit: visit, completion)
+                    }
+                    node.copies.takeTurn(members: members) {
+                        copy(part, from: page.nextPageToken, visit: visit) { result in
+                            node.copies.endTurn()
+                            completion(result)
+                        }
+                    }
                 }
-                let pause = part.part == .disk ? 0 : node.copies.pause(after: bytes, now: node.environment.now)
+                let pause =
+                    part.part == .disk
+                    ? 0 : node.copies.pause(after: bytes, isRepair: isRepair, now: node.environment.now)
                 if pause == 0 { next() } else { node.environment.after(milliseconds: pause, next) }
             } catch { completion(.failure(error)) }
         }

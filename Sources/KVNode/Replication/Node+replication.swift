@@ -23,6 +23,7 @@ extension Node {
         step(.tick)
         tickStreams()
         if !hasRoom { reportFullMemory() }
+        planIfDue()
         log?.noteClocks(now: environment.now, wall: environment.wall)
         upkeep.othersUnflushed.store(replication.withLock { $0.longestUnflushed }, ordering: .relaxed)
     }
@@ -44,7 +45,8 @@ extension Node {
     /// Where the nodes of the cluster are, those that the map does not name any more too.
     package var addresses: [String: NodeAddress] {
         replication.withLock { coordinator in
-            coordinator.registrations.mapValues(\.node.address).merging(coordinator.map?.nodes ?? [:]) { $1 }
+            let names = Set(coordinator.registrations.keys).union(coordinator.map?.nodes.keys.map(\.self) ?? [])
+            return names.reduce(into: [:]) { $0[$1] = coordinator.address(of: $1) }
         }
     }
 

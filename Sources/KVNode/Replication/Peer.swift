@@ -4,7 +4,9 @@ import KVCore
 struct Peer: Sendable {
     let name: String
     /// Since when it is known; silence counts from then.
-    let knownSince: MonotonicTime
+    var knownSince: MonotonicTime
+    /// It gets heartbeats.
+    var isCalled = true
 
     /// The values from its last answer.
     var process: UInt64 = 0

@@ -35,6 +35,12 @@ extension ReplicationCoordinator {
         actions.append(.copy(shard: shard, joined: replica.joined, source: source))
     }
 
+    /// How many members a shard has, and whether the map wants more.
+    func urgency(of shard: Int) -> (members: Int, lacksReplica: Bool) {
+        let members = replicas[shard - 1].view?.members.count ?? 0
+        return (members, members < map?.members(of: shard).count ?? 0)
+    }
+
     mutating func copied(_ shard: Int, joined: UInt64, _ result: Result<Void, RPCError>) {
         guard replicas[shard - 1].joined == joined, replicas[shard - 1].isCopying else { return }
         copyCount -= 1

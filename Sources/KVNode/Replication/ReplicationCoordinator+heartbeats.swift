@@ -114,7 +114,7 @@ extension ReplicationCoordinator {
 
     mutating func askForGrants() {
         guard incarnation > 0 else { return }
-        for index in peers.indices where !peers[index].isAsked && now >= peers[index].askAt {
+        for index in peers.indices where peers[index].isCalled && !peers[index].isAsked && now >= peers[index].askAt {
             peers[index].isAsked = true
             let request = HeartbeatRequest(
                 node: node,

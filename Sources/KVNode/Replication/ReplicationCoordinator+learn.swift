@@ -23,9 +23,11 @@ extension ReplicationCoordinator {
                 next.numShards == replicas.count
             else { return }
             map = next
+            exposures = next.exposures
             epoch = entry.revision
             for name in next.nodeNames where name != node { _ = peer(name) }
             markAll()
+        case Substring(ClusterPolicy.key): takePolicy(entry)
         default: break
         }
     }

@@ -13,6 +13,7 @@ extension ReplicationCoordinator {
 
     var problems: [Problem] {
         lossProblems + waitingProblems + minimumProblems + (isReplaced ? [.nodeReplaced(node)] : []) + clockProblems
+            + exposures.map(Problem.exposed) + planning.problems
     }
 
     private var lossProblems: [Problem] {

@@ -74,7 +74,7 @@ extension ReplicationCoordinator {
     /// What clients are told of a shard's owners.
     func clientView(_ replica: Replica) -> View {
         func member(_ name: String, _ incarnation: UInt64) -> View.Member {
-            let address = map?.nodes[name] ?? registrations[name]?.node.address
+            let address = self.address(of: name)
             return View.Member(
                 node: name,
                 address: address?.host ?? "",

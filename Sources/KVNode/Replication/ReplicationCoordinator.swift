@@ -38,6 +38,11 @@ struct ReplicationCoordinator: Sendable {
     var ended: Set<UInt64> = []
     var peers: [Peer] = []
     var peerIndex: [String: Int] = [:]
+    /// The nodes that the views named at a change.
+    var viewNodes: (change: UInt64, names: Set<String>) = (0, [])
+    var planning = PlanningState()
+    /// The map's shards that one failure takes away.
+    var exposures: [ShardMap.Exposure] = []
     var replicas: [Replica]
     /// How often a shard has lost its records and gone on at this process.
     var lossCount = 0
@@ -73,7 +78,7 @@ struct ReplicationCoordinator: Sendable {
     var awakeAt: MonotonicTime
     var actions: [ReplicationAction] = []
 
-    /// Copies at a time.
+    /// Copies at a time. Only two of them get more than their first page: see `Copies`.
     static let copiesMax = 16
     static let retryMilliseconds: UInt64 = 100
 
@@ -172,7 +177,9 @@ struct ReplicationCoordinator: Sendable {
 
     private mutating func tick() {
         tickedAt = now
-        for index in peers.indices { look(at: index) }
+        chooseCalledPeers()
+        for index in peers.indices where peers[index].isCalled { look(at: index) }
+        noteAbsences()
         for shard in waiting { mark(shard) }
         spreadPrimaries()
         findEnded()

@@ -116,6 +116,8 @@ package enum ReplicationEvent: Sendable, Hashable {
     case copyFailed(shard: Int, source: String, RPCError)
     case registryFailed(String)
     case registryBack
+    /// This node's planner has written a map.
+    case planned(epoch: UInt64, String)
     /// Not all records get to this node's disk; the reason is the system's.
     case diskFails(String)
     case diskWell

@@ -74,7 +74,8 @@ struct ClientOptions: ParsableArguments {
         let result: Swift.Result<Result, CommandFailure>
         do throws(CommandFailure) {
             if let node {
-                let map = try await shardMap(of: client)
+                var map = try await knownMap(of: client)
+                if map.nodes[node] == nil { map = try await shardMap(of: client) }
                 guard map.nodes[node] != nil else {
                     let names = map.nodeNames.joined(separator: ", ")
                     throw CommandFailure("INVALID_ARGUMENT: the shard map has no node \(node); it has \(names)")
@@ -89,30 +90,6 @@ struct ClientOptions: ParsableArguments {
         following.cancel()
         await client.close()
         return try result.get()
-    }
-
-    /// The shard map that the client follows.
-    func shardMap(of client: ShardKVClient) async throws(CommandFailure) -> ShardMap {
-        do throws(ShardKVError) { return try await client.fetchShardMap(timeout: plainTimeout) } catch {
-            throw CommandFailure(error)
-        }
-    }
-
-    /// The answer of the first server that responds. It may differ from the file that the client follows.
-    /// - Parameter nodes: those to ask; nil = all.
-    func mapInForce(
-        _ client: ShardKVClient,
-        at nodes: [String]? = nil
-    ) async throws(CommandFailure) -> (map: ShardMap, epoch: UInt64) {
-        var failure = CommandFailure("the shard map has no nodes")
-        let known = try await shardMap(of: client)
-        for node in nodes ?? known.nodeNames {
-            do throws(ShardKVError) {
-                let answer = try await client.send(GetShardMapRequest(), to: node, timeout: plainTimeout)
-                if let map = try? ShardMap(json: answer.json) { return (map, answer.epoch) }
-            } catch { failure = CommandFailure(error) }
-        }
-        throw failure
     }
 
     private func makeClient(

@@ -29,6 +29,7 @@ struct ExplainCommand: AsyncParsableCommand {
     func run() async throws {
         let key = RawArgument.bytes(of: key)
         try await options.withClient { client throws(CommandFailure) in
+            _ = try await options.shardMap(of: client)
             let (text, isAnswered): (String, Bool)
             do throws(ShardKVError) {
                 (text, isAnswered) = try await explain(client, key)

@@ -47,7 +47,9 @@ struct RecoverCommand: AsyncParsableCommand {
         let answers = status.nodes.compactMap { try? $0.answer.get() }
         let waiting = Set(answers.flatMap(\.shards).filter { $0.awaited.contains(without) }.map(\.shard)).sorted()
         var registry = registry
-        registry.location = registry.location ?? answers.map(\.registry).first { $0.hasPrefix("etcd://") }
+        registry.location =
+            registry.location
+            ?? answers.map(\.registry).first { $0.hasPrefix("etcd://") || options.shardMapPath.isEmpty }
         let servers = try await connect(to: status.map, registry: registry)
         defer { Task { await servers.close() } }
         let names = status.nodes.filter { !$0.isSilent }.map(\.name)

@@ -41,21 +41,20 @@ struct StatusCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await options.withClient { client throws(CommandFailure) in
-            let map = try await options.shardMap(of: client)
-            if watch { return try await show(client, map) }
             let deadline = ContinuousClock.now + (waitReady?.duration ?? .zero)
-            var status = await ask(client, map)
+            var reader = try await StatusReader(client, options, waitingUntil: waitReady.map { _ in deadline })
+            if watch { return try await show(&reader) }
+            var status = await reader.ask()
             while !status.obstacles.isEmpty, ContinuousClock.now < deadline, !Task.isCancelled {
                 try? await Task.sleep(for: .milliseconds(100))
-                status = await ask(client, client.shardMap ?? map)
+                status = await reader.ask()
             }
             if status.mayDiffer {
                 try? await Task.sleep(for: Self.settlingTime)
                 let first = status
-                status = await ask(client, client.shardMap ?? map)
+                status = await reader.ask()
                 status.differing = status.differing(since: first)
             }
-            if !status.obstacles.isEmpty { await noteOtherMap(client, status) }
             try StandardStream.output.write(json ? "\(status.json)\n" : status.text)
             if waitReady != nil {
                 if status.obstacles.isEmpty { return }
@@ -72,22 +71,13 @@ struct StatusCommand: AsyncParsableCommand {
         }
     }
 
-    /// With an outdated map file, removed nodes appear to be missing.
-    private func noteOtherMap(_ client: ShardKVClient, _ status: ClusterStatus) async {
-        guard let node = status.nodes.first(where: { !$0.isSilent }),
-            let inForce = try? await options.mapInForce(client, at: [node.name]).map,
-            !inForce.hasSamePlacement(as: status.map)
-        else { return }
-        StandardStream.note("warning: this is not the shard map in force; see shardkv status --nodes \(node.address)")
-    }
-
     /// Longer than a write takes to reach all replicas.
     private static let settlingTime = Duration.seconds(1)
 
-    private func show(_ client: ShardKVClient, _ map: ShardMap) async throws(CommandFailure) {
+    private func show(_ reader: inout StatusReader) async throws(CommandFailure) {
         var last: ClusterStatus?
         while !Task.isCancelled {
-            var status = await ask(client, client.shardMap ?? map)
+            var status = await reader.ask()
             if let last { status.differing = status.differing(since: last) }
             last = status
             let text = json ? "\(status.json)\n" : status.text
@@ -95,11 +85,6 @@ struct StatusCommand: AsyncParsableCommand {
             try StandardStream.output.write(StandardStream.output.isTerminal ? "\u{1b}[H\u{1b}[2J\(text)" : text + "\n")
             try? await Task.sleep(for: Self.settlingTime)
         }
-    }
-
-    /// Asks all nodes, or the one of --node.
-    private func ask(_ client: ShardKVClient, _ map: ShardMap) async -> ClusterStatus {
-        await .ask(client, map, nodes: options.node.map { [$0] }, timeout: options.plainTimeout)
     }
 }
 

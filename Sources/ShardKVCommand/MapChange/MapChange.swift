@@ -12,7 +12,7 @@ struct MapChange: ParsableArguments {
 
     @Option(
         parsing: .unconditional,
-        help: "Wait so long, such as 10m, until the map is in force and every shard is served by all its nodes."
+        help: "Give up waiting for the new map and its copies after so long without progress, such as 10m."
     )
     var waitReady: Duration = .seconds(600)
 
@@ -27,22 +27,31 @@ struct MapChange: ParsableArguments {
     /// - Parameter plan: makes them from the map in force.
     func run(_ plan: (ShardMap) throws(ShardMapError) -> [ShardMap]) async throws(CommandFailure) {
         try await options.withClient { client throws(CommandFailure) in
-            let current = try await options.mapInForce(client).map
+            let inForce = try await options.mapInForce(client)
+            let current = inForce.map
+            let isFileInForce = !options.follow(inForce, client) && !options.shardMapPath.isEmpty
             let steps = try Self.steps(after: current, plan)
             guard let first = steps.first, let last = steps.last else { return }
             let status = await ClusterStatus.ask(client, current, timeout: options.plainTimeout)
+            let path = options.shardMapPath
+            let destination = try await MapDestination.open(
+                path,
+                isInForce: isFileInForce,
+                registry,
+                status,
+                dryRun: dryRun
+            )
             let transfer = MapTransfer(from: current, to: first, status)
             StandardStream.note(transfer.summary)
             if dryRun { return try StandardStream.output.write(last.json()) }
 
-            let path = options.shardMapPath
-            let destination = try await MapDestination.open(path: path, registry: registry, current)
             let before = "\(path.isEmpty ? "shardmap.json" : path).before"
             try FollowedFile.replace(before, with: current.renumbered(after: last).json(), mode: 0o644)
             let back = "to undo: shardkv shardmap publish \(before)"
             do throws(CommandFailure) {
                 for step in steps {
                     try await destination.write(step)
+                    options.follow((step, inForce.epoch), client)
                     try await waitReady(client, step, transfer)
                 }
             } catch { throw CommandFailure("\(error.message); \(back)", exitCode: error.exitCode) }
@@ -70,7 +79,7 @@ struct MapChange: ParsableArguments {
         _ map: ShardMap,
         _ transfer: MapTransfer
     ) async throws(CommandFailure) {
-        let deadline = ContinuousClock.now + waitReady
+        var patience = Patience(waitReady)
         var told: [String] = []
         var seen = (faults: told, since: ContinuousClock.now)
         var progress = (text: transfer.progress(ClusterStatus(map: map, nodes: [])), at: ContinuousClock.now)
@@ -79,8 +88,8 @@ struct MapChange: ParsableArguments {
             let obstacles = await unfinished(client, map, status) ?? status.obstacles
             if obstacles.isEmpty { return }
             let now = ContinuousClock.now
-            if now >= deadline || Task.isCancelled {
-                throw CommandFailure("not ready after --wait-ready: \(obstacles.joined(separator: "; "))")
+            if patience.isOver(progress: status.copyProgress) {
+                throw CommandFailure("no progress for --wait-ready: \(obstacles.joined(separator: "; "))")
             }
             let faults = status.faults + status.problems.filter { $0.kind == .shardsAwaitAbsent }.map(\.text)
             if faults != seen.faults { seen = (faults, now) }

@@ -1,4 +1,3 @@
-import Glibc
 import KVRegistry
 import KVSharding
 import ShardKVServer
@@ -9,27 +8,36 @@ struct MapDestination {
     let path: String
     let registry: (publisher: MapPublisher, routing: KeyRouting)?
 
-    static func open(path: String, registry: RegistryOptions, _ map: ShardMap) async throws(CommandFailure)
-        -> MapDestination
-    {
-        guard registry.location != nil else {
-            if path.isEmpty {
-                throw CommandFailure(
-                    "name the shard map file that a server here follows (--shardmap FILE), or the servers' --registry"
-                )
+    /// - Parameters:
+    ///   - isInForce: the file has the map in force. Otherwise no server may follow it, and the registry is needed.
+    ///   - dryRun: nothing will be written.
+    /// - Throws: also if the cluster is planned.
+    static func open(
+        _ path: String,
+        isInForce: Bool,
+        _ options: RegistryOptions,
+        _ status: ClusterStatus,
+        dryRun: Bool
+    ) async throws(CommandFailure) -> MapDestination {
+        let (cluster, isNamed): (OperatedCluster, Bool)
+        if options.location != nil {
+            (cluster, isNamed) = (try OperatedCluster(options), true)
+        } else {
+            do { (cluster, isNamed) = (try await OperatedCluster(namedIn: status, options), false) } catch {
+                if path.isEmpty && !dryRun { throw error }
+                return MapDestination(path: path, registry: nil)
             }
-            return MapDestination(path: path, registry: nil)
         }
-        do throws(RegistryError) {
-            let membership = try await Membership.join(
-                openRegistry: registry.open,
-                mapPath: path,
-                map: map,
-                node: "an operator"
-            )
-            let identity = try await membership.identity(routing: nil)
-            return MapDestination(path: path, registry: (MapPublisher(membership), identity.routing))
-        } catch { throw CommandFailure(error.message) }
+        let record = try await cluster.read()
+        if record.isPlanned { throw CommandFailure(MapPublisher.plannedRefusal) }
+        guard let identity = record.identity else {
+            throw CommandFailure("\(cluster.registry.location) has no cluster: give the servers' --registry")
+        }
+        if isInForce && !isNamed { return MapDestination(path: path, registry: nil) }
+        return MapDestination(
+            path: path,
+            registry: (MapPublisher(Membership(operatorOf: cluster.registry)), identity.routing)
+        )
     }
 
     func write(_ map: ShardMap) async throws(CommandFailure) {

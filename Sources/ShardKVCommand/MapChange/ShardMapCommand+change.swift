@@ -3,11 +3,31 @@ import KVSharding
 import ShardKVServer
 
 extension ShardMapCommand {
+    struct Get: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Print the shard map that is in force.",
+            discussion: """
+                EXAMPLES
+                  shardkv shardmap get --url shardkv://10.0.0.1:9000 > map.json
+                  shardkv shardmap get | shardkv shardmap show -
+                """
+        )
+
+        @OptionGroup var options: ClientOptions
+
+        func run() async throws {
+            try await options.withClient { client throws(CommandFailure) in
+                try StandardStream.output.write(try await options.mapInForce(client).map.json())
+            }
+        }
+    }
+
     struct Publish: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Activate a shard map, and wait until the cluster is ready with it.",
             discussion: """
-                Checks the map, and replaces the file that the servers follow (--shardmap).
+                Checks the map, and replaces the file that the servers follow (--shardmap), or writes it to their \
+                registry.
 
                 EXAMPLES
                   shardkv shardmap publish next.json --shardmap /etc/shardkv/map.json
@@ -38,11 +58,12 @@ extension ShardMapCommand {
         @Argument(help: "The node that goes.") var old: String
         @Argument(help: "The node that comes: a new name.") var new: String
         @Option(help: "Where the new node listens, HOST:PORT.") var address: ListenAddress
+        @Option(help: "The new node's zone. (default: its host)") var zone: String?
         @OptionGroup var change: MapChange
 
         func run() async throws {
             try await change.run { map throws(ShardMapError) in
-                let moved = try map.replacing(old, by: new, at: address.node)
+                let moved = try map.replacing(old, by: new, at: address.node, zone: zone)
                 return [moved, try moved.dropping(old)]
             }
         }
@@ -61,10 +82,11 @@ extension ShardMapCommand {
 
         @Argument(help: "The node that comes: a new name.") var node: String
         @Option(help: "Where the new node listens, HOST:PORT.") var address: ListenAddress
+        @Option(help: "The new node's zone. (default: its host)") var zone: String?
         @OptionGroup var change: MapChange
 
         func run() async throws {
-            try await change.run { map throws(ShardMapError) in [try map.adding(node, at: address.node)] }
+            try await change.run { map throws(ShardMapError) in [try map.adding(node, at: address.node, zone: zone)] }
         }
     }
 

@@ -26,16 +26,31 @@ struct ServerCommand: AsyncParsableCommand {
             command line wins.
 
             EXAMPLES
+              shardkv server --registry etcd://10.0.0.1:2379 --zone a --insecure     # see shardkv init
               shardkv server --shardmap shardmaps/test-3-node.json --node n1
               shardkv server --shardmap map.json --node n1 --max-memory 4GiB --threads 4
             """
     )
 
-    @Option(help: "The shard map's file. It is reloaded when it changes.", completion: .file(extensions: ["json"]))
-    var shardmap: String
+    @Option(
+        help: "The shard map's file. It is reloaded when it changes. A planned cluster needs none.",
+        completion: .file(extensions: ["json"])
+    )
+    var shardmap: String?
 
-    @Option(help: "This node's name in the shard map.")
-    var node: String
+    @Option(help: ArgumentHelp("This node's name, by default the host's.", valueName: "name"))
+    var node = NodeServer.Configuration.hostName
+
+    @Option(help: "In a planned cluster: what fails together with this node, such as a rack. (default: its host)")
+    var zone: String?
+
+    @Option(
+        help: """
+            In a planned cluster: where clients and other nodes reach this one, HOST:PORT. (default: --listen, \
+            otherwise the host's name and port 9000)
+            """
+    )
+    var address: ListenAddress?
 
     @Option(help: "Also serve gRPC here, HOST:PORT: any node answers for the whole cluster (docs/grpc.md).")
     var grpcListen: ListenAddress?
@@ -97,9 +112,12 @@ struct ServerCommand: AsyncParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: "How fast shards are copied to this node, in bytes a second; 0 = as fast as it goes."
+        help: """
+            How fast this node copies shards that lack a replica, in bytes a second; 0 = as fast as it goes. Other \
+            shards move at a quarter of that.
+            """
     )
-    var copyRate = ByteSize(bytes: 16 << 20)
+    var copyRate = ByteSize(bytes: 64 << 20)
 
     @OptionGroup var registry: RegistryOptions
 
@@ -134,6 +152,9 @@ struct ServerCommand: AsyncParsableCommand {
     var logLevel = Logger.Level.info
 
     func validate() throws {
+        if shardmap == nil, registry.location == nil {
+            throw ValidationError("Give --registry to join a planned cluster, or --shardmap FILE")
+        }
         if !(1...256).contains(threads) { throw ValidationError("--threads must be 1…256") }
         if maxWait < .zero { throw ValidationError("--max-wait must not be negative") }
         if maxKeyBytes.bytes < 1 { throw ValidationError("--max-key-bytes must be above 0") }
@@ -216,6 +237,8 @@ extension ServerCommand {
         do { etcdSecurity = try registry.security() } catch { throw CommandFailure(error.message) }
         server.etcdSecurity = etcdSecurity
         server.openRegistry = { [registry] () throws(RegistryError) in try registry.open(etcdSecurity) }
+        server.address = address
+        server.zone = zone
         server.grpcListen = grpcListen
         server.fileSecret = try secret.read()
         server.loops = ServerConfiguration(listeners: [], threadCount: threads, limits: limits)

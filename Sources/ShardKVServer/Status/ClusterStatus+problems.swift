@@ -14,7 +14,10 @@ extension ClusterStatus {
         let down = isMinority ? absent.filter(hasEnded) : absent
 
         var problems = isMinority ? [Problem.minority(answering, silent: doubtful)] : []
-        problems += down.map { .nodeDown($0, shardCount: map.shards(of: $0).count, hasEnded: hasEnded($0)) }
+        let isPlanned = statuses.contains { $0.problems.contains { Problem($0).kind == .plannerWaits } }
+        problems += down.map {
+            .nodeDown($0, shardCount: map.shards(of: $0).count, hasEnded: hasEnded($0), isPlanned: isPlanned)
+        }
         problems += shardsOutOfReach(without: Set(down)) + linkProblems(without: Set(absent))
         for node in nodes where node.isRefusal {
             if case .failure(let failure) = node.answer {

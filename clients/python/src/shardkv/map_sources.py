@@ -8,6 +8,7 @@ import re
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from . import arguments, kv_pb2
@@ -186,7 +187,8 @@ class MapServers(MapSource):
         cluster, answer = link.cluster, decoded(kv_pb2.GetShardMapResponse, payload)
         if not cluster.has_map or answer.epoch > cluster.routing.epoch:
             shard_map = parse_shard_map(answer.json)
-            if cluster.has_map and (faults := cluster.routing.map.succession_faults(shard_map)):
+            # In a planned cluster a node may move to another address.
+            if cluster.has_map and (faults := cluster.routing.map.succession_faults(replace(shard_map, nodes={}))):
                 raise ShardMapError(faults)
             cluster.follow(shard_map, answer.epoch)
         for view in answer.views:

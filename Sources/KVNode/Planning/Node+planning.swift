@@ -1,0 +1,82 @@
+import KVRegistry
+package import KVSharding
+package import KVWire
+import Synchronization
+
+/// Runs the rounds of the planner: it plans, measures the nodes if the plan copies shards, and writes the next map.
+extension Node {
+    /// Nil = the cluster follows a map file.
+    package var policy: ClusterPolicy? { replication.withLock { $0.planning.policy } }
+
+    func planIfDue() {
+        guard var round = replication.withLock({ $0.beginRound() }) else { return }
+        round.planner.hashTags = cluster.hashTags
+        // A large plan must not delay the heartbeats.
+        environment.after(milliseconds: 0) { [round] in self.run(round) }
+    }
+
+    private func run(_ round: PlanningRound) {
+        let plan: Plan
+        do throws(ShardMapError) { plan = try round.planner.plan() } catch {
+            return replication.withLock { $0.endRound(round, wantsChange: false, problems: [.plannerFails(error)]) }
+        }
+        let problems = Problem.of(plan, round.planner.policy)
+        @Sendable func end() {
+            replication.withLock { $0.endRound(round, wantsChange: plan.map != nil, problems: problems) }
+        }
+        guard let map = plan.map, round.mayWrite else { return end() }
+        if round.planner.memory == nil, round.planner.map != nil, plan.moves.contains(where: { $0.to != nil }) {
+            return measure(round)
+        }
+        let change = RegistryChange(key: "map", expected: round.epoch, value: Array(map.json().utf8))
+        environment.replace([change]) { [self] result in
+            // The map of a conflict comes with the registry's other changes: a new policy may be among them.
+            if case .written(let revision)? = try? result.get().first {
+                step(.registry([RegistryEntry(key: change.key, value: change.value, revision: revision)]))
+                report(.planned(epoch: revision, plan.summary(after: round.planner.map)))
+            }
+            end()
+        }
+    }
+
+    /// Asks the nodes what they hold, and runs the round again.
+    private func measure(_ round: PlanningRound) {
+        let others = round.planner.conditions.filter { $0.key != name && $0.value.answers }.keys.sorted()
+        let survey = Survey(awaited: others.count + 1)
+        @Sendable func take(_ status: GetStatusResponse?) {
+            guard let memory = survey.take(status) else { return }
+            var measured = round
+            measured.planner.memory = memory
+            environment.after(milliseconds: 0) { [measured] in self.run(measured) }
+        }
+        for other in others {
+            environment.send(GetStatusRequest(), to: other, timeoutMilliseconds: UInt32(times.isolation)) {
+                take(try? $0.get())
+            }
+        }
+        take(status(now: environment.now))
+    }
+}
+
+/// Collects the answers of several nodes.
+private final class Survey: Sendable {
+    private let state: Mutex<(awaited: Int, memory: [String: Planner.Memory])>
+
+    init(awaited: Int) { state = Mutex((awaited, [:])) }
+
+    /// - Returns: all answers, after the last one.
+    func take(_ status: GetStatusResponse?) -> [String: Planner.Memory]? {
+        state.withLock { state in
+            if let status { state.memory[status.node] = Planner.Memory(status) }
+            state.awaited -= 1
+            return state.awaited == 0 ? state.memory : nil
+        }
+    }
+}
+
+extension Planner.Memory {
+    package init(_ status: GetStatusResponse) {
+        self.init(usedBytes: status.memoryBytes, limitBytes: status.memoryLimitBytes)
+        for shard in status.shards { add(shard: shard.shard, keys: shard.keys, bytes: shard.bytes) }
+    }
+}

@@ -1,0 +1,33 @@
+package import KVSharding
+
+/// Notes about where the replicas are. None of them keeps a cluster from being ready.
+extension Problem {
+    package static func exposed(_ exposure: ShardMap.Exposure) -> Problem {
+        Problem(
+            .shardsExposed,
+            .notice,
+            about: .shards,
+            shards: exposure.shards,
+            exposure.summary,
+            remedy: "give them a node elsewhere"
+        )
+    }
+
+    /// What a plan leaves undone, and why.
+    package static func of(_ plan: Plan, _ policy: ClusterPolicy) -> [Problem] {
+        let count = plan.laterMoves.count
+        let later = "the planner moves \(count) more replica\(count == 1 ? "" : "s") after the copies under way"
+        return ((count > 0 ? [(later, "")] : []) + plan.reasons.map { $0.words(policy) }).map {
+            Problem(.plannerWaits, .notice, $0.0, remedy: $0.1)
+        }
+    }
+
+    static func plannerFails(_ error: ShardMapError) -> Problem {
+        Problem(
+            .plannerWaits,
+            .warning,
+            "the planner finds no valid shard map: \(error.summary)",
+            remedy: "stop that node, and correct its options"
+        )
+    }
+}

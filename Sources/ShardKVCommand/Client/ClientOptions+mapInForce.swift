@@ -1,0 +1,141 @@
+import KVClient
+import KVCore
+import KVEventLoop
+import KVSharding
+import KVWire
+import ShardKV
+import ShardKVServer
+
+/// A command judges by the map in force, though its file may be older.
+extension ClientOptions {
+    /// How long the other nodes have after the first answer.
+    private static let stragglerTime = Duration.milliseconds(300)
+
+    /// The map in force, which the client follows from now on. If no node answers, it is the file's.
+    func shardMap(of client: ShardKVClient) async throws(CommandFailure) -> ShardMap {
+        let known = try await knownMap(of: client)
+        guard !shardMapPath.isEmpty,
+            let inForce = try? await mapInForce(client, timeout: min(plainTimeout, .seconds(1)))
+        else { return known }
+        return follow(inForce, client) ? inForce.map : known
+    }
+
+    /// The map that the client has, from its file or from a server.
+    func knownMap(of client: ShardKVClient) async throws(CommandFailure) -> ShardMap {
+        do throws(ShardKVError) { return try await client.fetchShardMap(timeout: plainTimeout) } catch {
+            guard error.code == .deadlineExceeded else { throw CommandFailure(error) }
+            let advice = "a new cluster has none until enough nodes run: see shardkv plan --registry REGISTRY"
+            throw CommandFailure("\(CommandFailure(error).message); \(advice)")
+        }
+    }
+
+    /// A file with the same placement stays, because this host may reach the nodes by other addresses.
+    /// - Returns: whether the client had another map.
+    @discardableResult
+    func follow(_ inForce: (map: ShardMap, epoch: UInt64), _ client: ShardKVClient) -> Bool {
+        let isSame = shardMapPath.isEmpty ? inForce.map.hasSameContent : inForce.map.hasSamePlacement
+        if client.shardMap.map(isSame) == true { return false }
+        client.cluster.follow(inForce.map, epoch: inForce.epoch)
+        return true
+    }
+
+    /// The newest map that the servers have.
+    /// - Parameter nodes: those to ask; nil = all.
+    func mapInForce(
+        _ client: ShardKVClient,
+        at nodes: [String]? = nil,
+        timeout: Duration? = nil
+    ) async throws(CommandFailure) -> (map: ShardMap, epoch: UInt64) {
+        let known = try await knownMap(of: client)
+        let timeout = timeout ?? plainTimeout
+        var failure = CommandFailure("the shard map has no nodes")
+        let newest = await withTaskGroup(of: Result<GetShardMapResponse, CommandFailure>?.self) { group in
+            let names = nodes ?? known.nodeNames
+            for node in names {
+                group.addTask {
+                    do throws(ShardKVError) {
+                        return .success(try await client.send(GetShardMapRequest(), to: node, timeout: timeout))
+                    } catch { return .failure(CommandFailure(error)) }
+                }
+            }
+            defer { group.cancelAll() }
+            var newest: GetShardMapResponse?
+            for _ in names {
+                guard case let result?? = await group.next() else { break }
+                switch result {
+                case .failure(let error): failure = error
+                case .success(let answer):
+                    if newest == nil {
+                        group.addTask {
+                            try? await Task.sleep(for: Self.stragglerTime)
+                            return nil
+                        }
+                    }
+                    if answer.epoch >= newest?.epoch ?? 0 { newest = answer }
+                }
+            }
+            return newest
+        }
+        guard let newest, let map = try? ShardMap(json: newest.json) else { throw failure }
+        return (map, newest.epoch)
+    }
+}
+
+/// Asks for the cluster's status again and again, each time by the map in force.
+struct StatusReader {
+    /// How long servers may take to put a changed file in force.
+    private static let newFileMilliseconds: UInt64 = 10_000
+
+    private let client: ShardKVClient
+    private let options: ClientOptions
+    private let awaitsFile: Bool
+    private let first: ShardMap
+    /// The client's map, when it was last found to be the one in force.
+    private var checked: (map: ShardMap, epoch: UInt64)?
+
+    /// - Parameter deadline: until then it waits for a cluster's first map, and for a file that has just changed to
+    ///   come into force; nil = it waits for neither.
+    init(
+        _ client: ShardKVClient,
+        _ options: ClientOptions,
+        waitingUntil deadline: ContinuousClock.Instant? = nil
+    ) async throws(CommandFailure) {
+        while let deadline, ContinuousClock.now < deadline, !Task.isCancelled,
+            (try? await options.knownMap(of: client)) == nil
+        {
+            try? await Task.sleep(for: .milliseconds(100))
+        }
+        first = try await options.knownMap(of: client)
+        self.client = client
+        self.options = options
+        awaitsFile = deadline != nil
+    }
+
+    /// Asks all nodes, or the one of --node.
+    mutating func ask() async -> ClusterStatus {
+        let map = client.shardMap ?? first
+        let status = await ask(map)
+        guard let newest = status.statuses.max(by: { $0.mapEpoch < $1.mapEpoch }),
+            checked?.map != map || newest.mapEpoch > checked?.epoch ?? 0, !(awaitsFile && isFileNew),
+            let inForce = try? await options.mapInForce(client, at: [newest.node])
+        else { return status }
+        let isFirst = checked == nil
+        let hasChanged = options.follow(inForce, client)
+        checked = (hasChanged ? inForce.map : map, inForce.epoch)
+        guard hasChanged else { return status }
+        if isFirst, !options.shardMapPath.isEmpty {
+            StandardStream.note("note: \(options.shardMapPath) is not the shard map in force; see shardkv shardmap get")
+        }
+        return await ask(inForce.map)
+    }
+
+    private func ask(_ map: ShardMap) async -> ClusterStatus {
+        await .ask(client, map, nodes: options.node.map { [$0] }, timeout: options.plainTimeout)
+    }
+
+    private var isFileNew: Bool {
+        guard let changed = FileIdentity(path: options.shardMapPath)?.modifiedAtMilliseconds else { return false }
+        let now = SteadyClock.wall.milliseconds
+        return max(now, changed) - min(now, changed) <= Self.newFileMilliseconds
+    }
+}

@@ -1,0 +1,60 @@
+package import KVRegistry
+package import KVSharding
+
+/// What the registry holds of a cluster at one moment.
+package struct ClusterRecord: Sendable {
+    package private(set) var identity: ClusterIdentity?
+    /// Nil = the cluster was never planned.
+    package private(set) var policy: ClusterPolicy?
+    package private(set) var map: ShardMap?
+    package private(set) var registrations: [String: (node: NodeRegistration, incarnation: UInt64)] = [:]
+    package private(set) var views: [Int: ShardView] = [:]
+    private var policyRevision: UInt64 = 0
+    private var mapEntry: RegistryEntry?
+
+    package var isPlanned: Bool { policy?.isPlanned == true }
+
+    /// The nodes that the map or a view names; before the first map, all that have registered.
+    var nodesInUse: Set<String> {
+        guard let map else { return Set(registrations.keys) }
+        return Set(map.nodes.keys).union(views.values.flatMap { $0.replicas + $0.recovering }.map(\.node))
+    }
+
+    /// - Throws: if the registry fails, or its map or its policy is damaged.
+    package init(reading registry: any Registry) async throws(RegistryError) {
+        for entry in try await registry.read().entries {
+            let parts = entry.key.split(separator: "/", maxSplits: 1).map(String.init)
+            let damaged = RegistryError(.unusable, "the entry \(entry.key) of \(registry.location) is damaged")
+            switch parts.first {
+            case "cluster": identity = ClusterIdentity(json: entry.value)
+            case ClusterPolicy.key:
+                (policy, policyRevision) = (ClusterPolicy(json: entry.value), entry.revision)
+                if policy == nil { throw damaged }
+            case "map":
+                (map, mapEntry) = (try? ShardMap(json: entry.value), entry)
+                if map == nil { throw damaged }
+            case "node" where parts.count == 2:
+                registrations[parts[1]] = NodeRegistration(json: entry.value).map { ($0, entry.revision) }
+            case "shard" where parts.count == 2:
+                if let shard = Int(parts[1]) { views[shard] = ShardView(json: entry.value) }
+            default: break
+            }
+        }
+    }
+
+    /// Replaces the policy of this record. Afterwards no map is written that follows from the old one.
+    /// - Returns: false = the policy has changed since this record was read, and nothing was written.
+    package func replacePolicy(by policy: ClusterPolicy, in registry: any Registry) async throws(RegistryError) -> Bool
+    {
+        let change = RegistryChange(key: ClusterPolicy.key, expected: policyRevision, value: policy.json)
+        guard case .written? = try await registry.replace([change]).first else { return false }
+        // A planner or a publisher that has read the old policy has read the old revision of the map.
+        var entry = mapEntry
+        while let map = entry {
+            let same = RegistryChange(key: map.key, expected: map.revision, value: map.value)
+            guard case .conflict(let newer)? = try await registry.replace([same]).first else { break }
+            entry = newer
+        }
+        return true
+    }
+}
