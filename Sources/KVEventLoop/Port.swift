@@ -24,6 +24,8 @@ package protocol PortSession: AnyObject {
     func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime) -> Int
     /// The handler has taken the first of these requests.
     func removeRequests(_ count: Int)
+    /// The ids of the requests that the handler has taken, and whose callers have given up since the last call.
+    func takeCancelled() -> [UInt32]
     /// Takes whole RESPONSE frames. Their callers may have left.
     func deliver(_ frames: UnsafeRawBufferPointer)
 

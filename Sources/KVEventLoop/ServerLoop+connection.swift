@@ -88,6 +88,7 @@ extension ServerLoop {
         }
         if count == 0 && connection.pointee.protocolState.owedCount > 0 && connection.pointee.phase == .open {
             connection.pointee.hasEnded = true
+            handler.stoppedSending(connection: connection.pointee.protocolState.number)
             settle(connection)
         } else if count == 0 || !Self.isTemporary(errno) {
             close(connection)

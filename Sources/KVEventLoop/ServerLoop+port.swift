@@ -17,6 +17,7 @@ extension ServerLoop {
             let room = connection.pointee.isAnonymous ? anonymousReadBuffer(of: connection) : readBuffer
             guard let arrived = receive(connection, into: room, handler: handler) else { return }
             session.receive(UnsafeRawBufferPointer(rebasing: room[..<arrived]), now: clock.now)
+            for id in session.takeCancelled() { handler.cancel(id, of: connection.pointee.protocolState.number) }
             if connection.pointee.isAnonymous { _ = staysAnonymous(connection, handler) }
         } else {
             if events & Epoll.broken != 0 { return close(connection) }

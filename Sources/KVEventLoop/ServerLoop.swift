@@ -150,7 +150,7 @@ struct ServerLoop: ~Copyable {
             if !turns.isEmpty { takeTurn(handler: handler) }
             pause = endPass(handler)
             if !trials.isEmpty { judgeTrials(handler) }
-            if !isDraining, gauges.isDraining.load(ordering: .acquiring) { beginDraining() }
+            if !isDraining, gauges.isDraining.load(ordering: .acquiring) { beginDraining(handler) }
             if isDraining { drain() }
             if !ended.isEmpty { reportEnded(handler) }
             if clock.passStart >= nextMaintenance {
@@ -221,7 +221,8 @@ struct ServerLoop: ~Copyable {
         ended.removeAll(keepingCapacity: true)
     }
 
-    private mutating func beginDraining() {
+    private mutating func beginDraining(_ handler: some RequestHandler) {
+        handler.beginDraining()
         isDraining = true
         owesGoAway = true
         acceptor?.close()

@@ -25,6 +25,8 @@ final class Call {
     @exclusivity(unchecked) var isGzip = false
     /// Its caller waits until then, in milliseconds of the steady clock.
     @exclusivity(unchecked) var deadline: MonotonicTime
+    /// The caller has named the deadline.
+    @exclusivity(unchecked) var hasOwnDeadline = false
     /// Messages that arrived, with their prefixes.
     @exclusivity(unchecked) var input = ByteQueue()
     /// Messages that have yet to leave, with their prefixes.

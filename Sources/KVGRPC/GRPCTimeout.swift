@@ -2,6 +2,8 @@
 enum GRPCTimeout {
     /// What a caller without a deadline is given: as much as ShardKV's clients give themselves.
     static let defaultMilliseconds: UInt64 = 3000
+    /// What a Watch or a Lock is given beside that: the longest wait.
+    static let waitMilliseconds: UInt64 = 20_000
 
     /// In milliseconds, rounded up; nil for other text.
     static func milliseconds(_ text: UnsafeRawBufferPointer) -> UInt64? {

@@ -56,7 +56,9 @@ extension HTTP2Connection {
         case 7 where Self.equal(name, ":method"): call.isPost = Self.equal(value, "POST")
         case 12 where Self.equal(name, "content-type"): call.isGRPC = Self.isGRPC(value)
         case 12 where Self.equal(name, "grpc-timeout"):
-            if let milliseconds = GRPCTimeout.milliseconds(value) { call.deadline = now + milliseconds }
+            if let milliseconds = GRPCTimeout.milliseconds(value) {
+                (call.deadline, call.hasOwnDeadline) = (now + milliseconds, true)
+            }
         case 13 where callGuard != nil && Self.equal(name, "authorization"): token = Self.token(value)
         case 13 where Self.equal(name, "grpc-encoding"): call.isGzip = Self.equal(value, "gzip")
         default: break
@@ -78,6 +80,7 @@ extension HTTP2Connection {
         }
         if let refusal = refusal(of: endpoint, token) { return fail(call, refusal) }
         guard case .store(let method) = endpoint else { return }
+        if !call.hasOwnDeadline, method == .watch || method == .lock { call.deadline += GRPCTimeout.waitMilliseconds }
         allowedCall = (method, token)
         (call.token, call.judgedAt) = (token, now)
     }

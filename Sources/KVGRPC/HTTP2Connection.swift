@@ -40,6 +40,8 @@ final class HTTP2Connection: PortSession {
     @exclusivity(unchecked) var calls: [Int32: Call] = [:]
     /// Calls with something to execute, in the order in which it came.
     @exclusivity(unchecked) var ready: [Call] = []
+    /// The streams of calls that ended while the handler had them.
+    @exclusivity(unchecked) private var cancelled: [UInt32] = []
     /// The memory of all calls.
     @exclusivity(unchecked) var heldBytes = 0
     /// Messages that have yet to leave.
@@ -87,6 +89,8 @@ final class HTTP2Connection: PortSession {
     var hasOpenCalls: Bool { calls.values.contains { if case .store = $0.endpoint { true } else { false } } }
 
     func takeProgress() -> Bool { exchange(&hasMoved, with: false) }
+
+    func takeCancelled() -> [UInt32] { exchange(&cancelled, with: []) }
 
     func identified(names: [String]) { certificateNames = names }
 
@@ -161,5 +165,6 @@ final class HTTP2Connection: PortSession {
         call.output.clear()
         call.input.clear()
         if call.isReady { ready.removeAll { $0 === call } }
+        if call.isRequestComplete, !call.isReady, call.ending == nil { cancelled.append(UInt32(bitPattern: stream)) }
     }
 }

@@ -14,6 +14,8 @@ struct ColdMethod: Sendable {
         case small
         /// A key too, or something of each shard.
         case medium
+        /// A key, and a cursor.
+        case large
     }
 
     private let size: Size
@@ -39,6 +41,7 @@ struct ColdMethod: Sendable {
             switch size {
             case .small: 2048
             case .medium: 64 << 10 + limits.maxKeyBytes
+            case .large: limits.maxPayloadBytes
             }
         guard request.payload.count > maxBytes else { return }
         let message = "request too large: \(request.payload.count) bytes (limit \(maxBytes) for this method)"
@@ -50,6 +53,13 @@ struct ColdMethod: Sendable {
     private static let byName: [String: ColdMethod] = [
         "kv.Kv.GetShardContents": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
             try handler.contents(frame, now: now, output)
+        },
+        "kv.Kv.Scan": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
+            try handler.scan(frame, now: now)
+        },
+        "kv.Kv.Watch": ColdMethod(.large) { (handler, frame, now, output) throws(RPCError) in
+            try handler.watch(frame, now: now)
+            return nil
         },
         "kv.Kv.RaiseVersions": unary { (handler, request: RaiseVersionsRequest, now) throws(RPCError) in
             try handler.node.raiseVersions(request)

@@ -84,6 +84,8 @@ final class Forwarder: Sendable {
         /// An attempt may have been executed, or may still be.
         var isInDoubt: Bool
         var lastError: RPCError?
+        /// When a Lock stops waiting.
+        var waitEnd: MonotonicTime?
     }
 
     /// - Parameter repeated: the id under which this node has executed the write as its primary; nil = it has not.
@@ -92,17 +94,32 @@ final class Forwarder: Sendable {
         var write = ForwardedWrite(request: request, isNamedHere: request.call.isNone, isInDoubt: repeated != nil)
         write.request.view = View.Number.unknown
         if write.isNamedHere { write.request.call = repeated ?? beginCall(of: caller.shard) }
+        if Request.method == .lock, let lock = request as? LockRequest {
+            write.waitEnd = environment.now + UInt64(clamping: lock.waitMilliseconds)
+        }
         attempt(write, caller)
     }
 
     private func attempt<Request>(_ write: ForwardedWrite<Request>, _ caller: Caller) {
         guard isWaiting(caller) else { return fail(write, caller, giveUp(caller, after: write.lastError)) }
-        send(write.request, caller) { [self] result, caller in
+        var request = write.request
+        if let waitEnd = write.waitEnd, var lock = request as? LockRequest {
+            lock.waitMilliseconds = Int(waitEnd.milliseconds(since: environment.now))
+            request = lock as? Request ?? request
+        }
+        send(request, caller) { [self] result, caller in
             var write = write
             switch result {
             case .success(let response):
                 endCall(write.request.call, of: caller.shard)
+                if write.waitEnd != nil, write.isNamedHere, release(write.request.key, after: response, caller) {
+                    return end(caller, directory.notReady(caller.shard))
+                }
                 return end(caller, response)
+            case .failure(let error) where write.waitEnd != nil && error.message == RPCError.lockIsHeld.message:
+                var caller = caller
+                caller.attempts = 0
+                return attempt(write, caller)
             case .failure(let error) where error.reason == .tooOld && write.isNamedHere && !write.isInDoubt:
                 endCall(write.request.call, of: caller.shard)
                 write.request.call = beginCall(of: caller.shard, after: error)
@@ -113,6 +130,15 @@ final class Forwarder: Sendable {
             }
             later(caller) { [write] in self.attempt(write, caller) }
         }
+    }
+
+    /// L3: gives a lock up that was taken for a caller that has left. That caller must not be able to repeat the call,
+    /// because it would hear that it has the lock.
+    private func release(_ key: [UInt8], after response: MutationResponse, _ caller: Caller) -> Bool {
+        guard !response.isConditionFailed, !response.wasFound, caller.connection?.hasEnded.load(ordering: .relaxed) == true
+        else { return false }
+        send(DeleteRequest(key: key, condition: .version(response.version)), caller) { _, _ in }
+        return true
     }
 
     /// A refusal speaks only of the attempt that it answers (S5).

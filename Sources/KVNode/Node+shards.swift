@@ -86,6 +86,7 @@ extension Node {
         let context = context
         table.settings.clockOffset.set(wall: environment.wall, at: context.now)
         let keepsHouse = upkeep.beginHousekeeping(now: context.now)
+        if keepsHouse { table.settings.interests.forgetUnused(now: context.now) }
         for shard in 1...shardCount where table.store(shard) != nil {
             if table.gate(shard).pointee.hasWitnessed.load(ordering: .relaxed) { passOnOverdueSets(of: shard) }
             guard keepsHouse else { continue }

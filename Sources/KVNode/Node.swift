@@ -36,6 +36,7 @@ package final class Node: Sendable {
     let replication: Mutex<ReplicationCoordinator>
     let directory: ShardDirectory
     let forwarder: Forwarder
+    let lockQueues = LockQueues()
     let inboxes = LoopInboxes()
     let copies: Copies
     let upkeep = Upkeep()

@@ -138,6 +138,13 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// For ports whose calls each bring their own token. Nil = the server wants none.
     func makeCallGuard() -> (any CallGuard)?
 
+    /// The caller has given up a request. A Watch or a Lock that waits is answered at once.
+    func cancel(_ requestID: UInt32, of connection: UInt64)
+    /// The client has closed its side of a connection, and answers are still due. None of them waits any longer.
+    func stoppedSending(connection: UInt64)
+    /// The server sends its clients away. From now on, no Watch and no Lock waits.
+    func beginDraining()
+
     /// A connection is gone, and its number is not used again.
     func ended(connection: UInt64)
 
@@ -164,6 +171,9 @@ extension RequestHandler {
     package func isAnonymous(connection: UInt64) -> Bool { false }
     package var accessRevision: UInt64 { 0 }
     package func makeCallGuard() -> (any CallGuard)? { nil }
+    package func cancel(_ requestID: UInt32, of connection: UInt64) {}
+    package func stoppedSending(connection: UInt64) {}
+    package func beginDraining() {}
     package func ended(connection: UInt64) {}
 
     package func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {

@@ -224,6 +224,7 @@ package struct ServerConnection: ~Copyable {
                     continue scan
                 case .frame(let header, let payload) where header.type == FrameType.cancel.rawValue && count > 0:
                     count = Self.leaveOut(header.requestID, of: requests, count: count)
+                    handler.cancel(header.requestID, of: number)
                     parsed += FrameHeader.byteCount + payload.count
                     continue scan
                 case .incomplete(let bytesNeeded):
@@ -241,6 +242,7 @@ package struct ServerConnection: ~Copyable {
                 // Handle any other frame after the requests before it.
                 if count > 0 { break scan }
                 if mayGrow(for: other, handler) { continue scan }
+                if other.type == FrameType.cancel.rawValue { handler.cancel(other.requestID, of: number) }
                 progress.consumed = parsed + FrameHeader.byteCount
                 progress.closes = !handleHeader(other, now: now, output: output)
                 return progress
@@ -316,7 +318,7 @@ package struct ServerConnection: ~Copyable {
         case .hello, .response:
             refuse("frame type \(header.type) is only sent by servers", now: now, output: output)
             return false
-        // Every request before a CANCEL has been answered, or left out; the rest are notices, or of a later version.
+        // The handler has heard of a CANCEL; the rest are notices, or of a later version.
         case .cancel, .ping, .goAway, nil: break
         }
         return true

@@ -106,18 +106,23 @@ package struct RequestFuzzer: Sendable {
         if random.chance(0.1) { fields.shuffle(using: &random) }
         var bytes: [UInt8] = []
         for field in fields {
-            for _ in 0..<count(of: field) { append(field, depth: depth, to: &bytes) }
+            for _ in 0..<count(of: field, depth: depth) { append(field, depth: depth, to: &bytes) }
         }
         // A field that no version has.
         if random.chance(0.05) { bytes.append(varint: 1000 << 3, UInt64(random.number(0...300))) }
         return bytes
     }
 
-    private mutating func count(of field: ProtobufCFieldDescriptor) -> Int {
+    private mutating func count(of field: ProtobufCFieldDescriptor, depth: Int) -> Int {
         if random.chance(0.03) { return 2 }
         // Most Sets with one of these fields write nothing, or cannot be replicated by a client.
         let rare = ["condition", "with_version", "with_old_value", "keep_ttl", "durability", "copy"]
-        if rare.contains(String(cString: field.name)) { return random.chance(0.2) ? 1 : 0 }
+        let name = String(cString: field.name)
+        if rare.contains(name) { return random.chance(0.2) ? 1 : 0 }
+        // A transaction's operations have no call id, and a watch has only one beginning.
+        if depth > 0 && name == "call" || ["after", "cursor", "page_token"].contains(name) {
+            return random.chance(depth > 0 ? 0.02 : 0.4) ? 1 : 0
+        }
         if field.label != PROTOBUF_C_LABEL_REPEATED { return random.chance(0.8) ? 1 : 0 }
         let many = field.type == PROTOBUF_C_TYPE_MESSAGE ? 30 : 2000
         return random.chance(0.02) ? random.number(0...many) : random.number(0...3)
@@ -162,6 +167,7 @@ package struct RequestFuzzer: Sendable {
         case "view": return pick([0, view()])
         case "version", "above", "after", "since": return version()
         case "ttl_ms": return UInt64(pick([0, 0, 1, 1000, 100_000]))
+        case "wait_ms": return UInt64(pick([0, 1, 1, 50]))
         default: break
         }
         if field.hasPrefix("max_") { return UInt64(pick([0, 1, 100, 10_000, 1 << 20])) }
@@ -192,6 +198,8 @@ package struct RequestFuzzer: Sendable {
     private mutating func data(_ field: String) -> [UInt8] {
         if field == "runs", random.chance(0.9) { return (0..<random.number(1...3)).flatMap { _ in run() } }
         if random.chance(0.8), field.hasPrefix("key") { return pick(Self.keys) }
+        if random.chance(0.8), field == "prefix" { return Array(pick(Self.keys).prefix(random.number(0...5))) }
+        if random.chance(0.2), field == "value" { return Array(String(Int64(bitPattern: edge())).utf8) }
         if random.chance(0.5), !heard.isEmpty { return pick(heard) }
         let count = random.chance(0.05) ? random.number(0...100_000) : random.number(0...64)
         return (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) }

@@ -31,12 +31,16 @@ import Testing
     private func send(_ fuzzer: inout RequestFuzzer, to methods: [Method]) {
         for number in 0..<UInt32(Self.requests) {
             for method in methods {
-                let frames = server.exchange(Server.frame(method, number, fuzzer.payload(of: method)))
+                var frames = server.exchange(Server.frame(method, number, fuzzer.payload(of: method)))
+                if frames.isEmpty, method == .watch || method == .lock {
+                    server.now += 20_000
+                    frames = server.exchange([])
+                }
                 #expect(frames.count == 1 && frames[0].header.requestID == number, "\(method.name)")
                 let status = frames.first.flatMap { StatusCode(rawValue: UInt8(truncatingIfNeeded: $0.header.code)) }
                 #expect(status != nil && status != .internal)
                 // This node has no disk, and a write that is repeated or passed on may ask for one all the same.
-                #expect(status != .unknown || [.set, .delete, .passOn].contains(method))
+                #expect(status != .unknown || method.writeRequest != nil)
                 fuzzer.hear(frames.first?.payload ?? [])
             }
             if fuzzer.chance(0.1) { server.now += fuzzer.pick([1, 100, 70_000]) }

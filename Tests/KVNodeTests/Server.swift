@@ -216,10 +216,10 @@ final class Server {
     /// The answer to the request that `rest` begins with, one that is not short.
     private func takeTurn(_ rest: inout ArraySlice<UInt8>) -> [Frame] {
         output.clear()
+        let lateCount = handler.lateCount
         let begun = rest.withUnsafeBytes { connection.begin($0, handler: handler, now: now, output: output) }
         rest = rest.dropFirst(begun.consumed)
         steps = 1
-        let lateCount = handler.lateCount
         while let answer = begun.rest, !answer.step(now: now, output: output) { steps += 1 }
         connection.owedCount += handler.lateCount - lateCount
         return Self.frames(output.bytes)

@@ -46,8 +46,8 @@ struct Asker {
     /// Whether a server may answer OK.
     func may(_ method: Method) -> Bool {
         switch method {
-        case .set, .delete, .replicateSet, .raiseVersions: mayWrite
-        case .get, .getShardContents, .getStatus, .getShardMap, .getView, .authenticate: mayRead
+        case .set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock: mayWrite
+        case .get, .getShardContents, .getStatus, .getShardMap, .getView, .authenticate, .scan, .watch: mayRead
         default: false
         }
     }

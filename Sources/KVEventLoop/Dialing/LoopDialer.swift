@@ -8,13 +8,14 @@ internal import Synchronization
 final class LoopDialer {
     /// Each kind of request has a connection of its own, so that it never waits behind another kind.
     private enum Lane: Int, CaseIterable {
-        case heartbeats, stores, pages, others
+        case heartbeats, stores, pages, waits, others
 
         init(_ method: Method) {
             switch method {
             case .store: self = .stores
             case .heartbeat: self = .heartbeats
-            case .gather, .getShardContents: self = .pages
+            case .gather, .getShardContents, .scan: self = .pages
+            case .watch, .lock: self = .waits
             default: self = .others
             }
         }

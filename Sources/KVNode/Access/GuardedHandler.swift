@@ -27,6 +27,8 @@ package final class GuardedHandler: RequestHandler {
                 callers[connection]!.judge(by: list)
                 noteOperator(connection)
             }
+            // Their callers ask again, and are judged by the new list.
+            handler.room?.endWaits(isDraining: false)
         }
         handler.beginPass()
     }
@@ -98,6 +100,12 @@ package final class GuardedHandler: RequestHandler {
     }
 
     package var accessRevision: UInt64 { revision }
+
+    package func cancel(_ requestID: UInt32, of connection: UInt64) { handler.cancel(requestID, of: connection) }
+
+    package func stoppedSending(connection: UInt64) { handler.stoppedSending(connection: connection) }
+
+    package func beginDraining() { handler.beginDraining() }
 
     package func ended(connection: UInt64) {
         callers[connection] = nil

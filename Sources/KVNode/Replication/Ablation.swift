@@ -69,6 +69,10 @@ package enum Ablation: String, Sendable, CaseIterable {
     case replay
     /// S12: it executes a client's later call first.
     case replayOrder = "replay-order"
+    /// W2: a watcher gets changes before they are committed.
+    case holdWatch = "hold-watch"
+    /// W3: a watch goes on though tombstones after its cursor are gone.
+    case watchHorizon = "watch-horizon"
 }
 
 /// The rules that a node leaves out. Only a build for tests, which defines `ABLATIONS`, can leave one out.

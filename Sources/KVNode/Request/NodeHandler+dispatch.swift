@@ -39,7 +39,7 @@ extension NodeHandler {
     }
 
     @inline(never)
-    private func refuse(_ refusal: Refusal, _ exchange: Exchange) {
+    func refuse(_ refusal: Refusal, _ exchange: Exchange) {
         var refusal = refusal
         if case .notHosted(let shard) = refusal, exchange.request.pointee.isRouted {
             guard let other = forward(exchange.request.pointee, of: shard, now: exchange.now) else { return }
@@ -98,6 +98,7 @@ extension NodeHandler {
                 forwarder.read(get, for: caller())
             case .getShardContents:
                 forwarder.read(try GetShardContentsRequest(decoding: request.payload), for: caller())
+            case .lock: forward(try LockRequest(decoding: request.payload), request, of: shard, now: now)
             default:
                 guard request.method != .passOn, let type = request.method.writeRequest else {
                     return .notHosted(shard: shard)

@@ -52,6 +52,7 @@ extension NodeHandler {
     }
 
     package func endPass(now: MonotonicTime) -> Int {
+        room?.run(now: now)
         inbox.take(into: &dueShards)
         if now >= deadlineCheckAt { findHeldAnswers(now: now) }
         // A visit may add a shard.
@@ -61,7 +62,8 @@ extension NodeHandler {
             next += 1
         }
         dueShards.removeAll(keepingCapacity: true)
-        let dueAt = min(sender?.send(now: now) ?? .max, held.pointee.count > 0 ? deadlineCheckAt : .max)
+        var dueAt = min(sender?.send(now: now) ?? .max, held.pointee.count > 0 ? deadlineCheckAt : .max)
+        if let room { dueAt = min(dueAt, room.dueAt) }
         if !dueShards.isEmpty { return 0 }
         return dueAt == .max ? .max : Int(dueAt.milliseconds(since: now))
     }
@@ -75,12 +77,14 @@ extension NodeHandler {
 
     private func visit(_ shard: Int, now: MonotonicTime) {
         let isHolding = held.pointee.isHolding(for: shard)
+        let isWatched = room?.isHolding(for: shard) ?? false
         let progress = withStream(shard) { stream in
             stream.loops.noteLook(by: loopBit)
-            if isHolding { stream.loops.waiting |= loopBit }
+            if isHolding || isWatched { stream.loops.waiting |= loopBit }
             sender?.collect(from: &stream, now: now)
             return stream.progress
         }
+        if isWatched { room?.release(shard, by: progress) }
         guard isHolding else { return }
         held.pointee.release(shard, by: progress, now: now) { answer, outcome, frame, request in
             guard case .ready = outcome else { return fail(answer, outcome, of: shard, request, now: now) }
@@ -102,7 +106,7 @@ extension NodeHandler {
         address.observer = (meter, method, answer.start)
         if outcome == .notDurable { return address.send(.notDurable) }
         let cause = node.directory.notReady(shard)
-        if method == .get || method == .getShardContents { return address.send(cause) }
+        if method == .get || method == .getShardContents || method == .scan { return address.send(cause) }
         if answer.namedCall.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }
         // S5: its caller cannot repeat a write that has no id, so this node does.
         let caller = Forwarder.Caller(

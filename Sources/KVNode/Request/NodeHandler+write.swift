@@ -42,17 +42,22 @@ extension NodeHandler {
     func write(_ exchange: Exchange) -> Refusal? {
         let frame = exchange.request.pointee
         guard let request = try? frame.method.writeRequest?.init(decoding: frame.payload) else { return .malformed }
+        if frame.method == .lock, let lock = request as? LockRequest { return enqueue(lock, exchange) }
         return write(request, exchange)
     }
 
     @inline(never)
     func write(_ request: some WriteRequest, _ exchange: Exchange) -> Refusal? {
+        write(request, running: request, exchange)
+    }
+
+    func write(_ request: some WriteRequest, running operation: some KeyOperation, _ exchange: Exchange) -> Refusal? {
         do throws(Refusal) { try request.check(rules) } catch { return error }
         let shard = rules.shard(of: request.key)
         guard table.store(shard) != nil else { return .notHosted(shard: shard) }
         let options = Options(view: request.view, call: request.call, durability: request.durability)
         return execute(options, of: shard, exchange) { stream, write, context in
-            stream.execute(request, as: write, context) {
+            stream.execute(operation, as: write, context) {
                 frames.response(exchange.id, encoded: $0, to: exchange.output)
             }
         }

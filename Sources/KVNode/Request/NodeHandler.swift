@@ -58,6 +58,8 @@ package final class NodeHandler: RequestHandler {
     var operators: Set<UInt64> = []
     /// Connections whose requests were forwarded.
     var waitingConnections: [UInt64: ConnectionLiveness] = [:]
+    /// The watchers and lock waiters; nil = there never was one.
+    @exclusivity(unchecked) var room: WaitingRoom?
 
     init(node: Node, answers: any LateAnswers) {
         self.node = node
@@ -169,6 +171,7 @@ package final class NodeHandler: RequestHandler {
     package func ended(connection: UInt64) {
         peers.remove(connection)
         operators.remove(connection)
+        room?.cancelAll(of: connection)
         waitingConnections.removeValue(forKey: connection)?.hasEnded.store(true, ordering: .relaxed)
     }
 

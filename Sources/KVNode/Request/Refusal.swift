@@ -44,6 +44,8 @@ enum Refusal: Error {
     case diskFails
     /// Too much of the shard waits for its other replicas, or too many requests wait for a primary.
     case overloaded
+    /// Watchers and lock waiters have taken their share of the memory.
+    case tooManyWaiters
     /// A method for other servers, asked by a connection that has not proved to be one.
     case notPeer
 
@@ -102,6 +104,14 @@ enum Refusal: Error {
                 retryAfterMilliseconds: 1000
             )
         case .overloaded: Overload.error
+        case .tooManyWaiters:
+            RPCError(
+                .resourceExhausted,
+                "watchers and lock waiters have taken their \(node.table.settings.interests.limitBytes / 2) bytes at "
+                    + "\(node.name): wait for fewer keys, or spread the callers over more nodes",
+                reason: .overloaded,
+                retryAfterMilliseconds: 1000
+            )
         case .notPeer:
             RPCError(
                 .unauthenticated,

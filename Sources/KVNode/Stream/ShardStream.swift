@@ -31,9 +31,11 @@ final class StreamSettings: Sendable {
     let maxEntryBytes: Int
     /// Follows the wall clock at each tick.
     let clockOffset = ClockOffset()
+    let interests: Interests
 
     init(pool: MemoryPool, log: NodeLog?, ablations: Ablations, seed: UInt64, routing: KeyRouting, limits: Limits) {
         self.pool = pool
+        interests = Interests(pool: pool)
         self.log = log
         self.ablations = ablations
         self.routing = routing
@@ -325,6 +327,7 @@ extension StreamSettings {
         case .superseded: return true
         // An earlier copy of the same record may not have reached the disk.
         case .stored, .unchanged:
+            interests.note(record, version, hash: place.hash, shard: shard(of: record.key))
             guard let appender = context.appender, let log else { return true }
             appender._withUnsafeGuaranteedRef { _ = $0.append(log.logged(record, version)) }
             return true

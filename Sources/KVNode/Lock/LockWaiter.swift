@@ -1,0 +1,139 @@
+import KVCore
+import KVStorage
+import KVWire
+import Synchronization
+
+/// A Lock that waits for its turn at the primary (L1, L2). It makes no entry until it is executed, once.
+final class LockWaiter: Waiter {
+    /// In milliseconds.
+    static let longestWait: UInt64 = 10_000
+
+    private let lock: LockRequest
+    /// Without its payload.
+    private let frame: RequestFrame
+    private let shard: Int
+    private let address: ReplyAddress
+    private var place: LockQueues.Place
+    /// When its caller stops waiting for an answer; nil = never.
+    private let deadline: MonotonicTime?
+    /// When another node, which waits for its own caller, has to ask again.
+    private let repeatAt: MonotonicTime
+
+    private var handler: NodeHandler { room.handler }
+    private var queues: LockQueues { handler.node.lockQueues }
+
+    init(_ lock: LockRequest, _ frame: RequestFrame, of shard: Int, in room: WaitingRoom, now: MonotonicTime) {
+        let (handler, latestEnd) = (room.handler, WaitingRoom.latestEnd(of: frame, now: now))
+        let isForwarded = handler.peers.contains(frame.connection)
+        let waitEnd = now + min(UInt64(clamping: lock.waitMilliseconds), Self.longestWait)
+        self.lock = lock
+        self.frame = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
+        self.shard = shard
+        address = handler.address(of: frame)
+        deadline = frame.timeoutMilliseconds == 0 ? nil : now + UInt64(frame.timeoutMilliseconds)
+        repeatAt = isForwarded ? latestEnd : .max
+        place = LockQueues.Place(
+            ticket: lock.ticket != 0 ? lock.ticket : handler.node.nextTicket(),
+            call: lock.call,
+            waitEnd: isForwarded ? waitEnd : min(waitEnd, latestEnd),
+            mailbox: room.mailbox,
+            waiter: 0
+        )
+        super.init(in: room)
+        place.waiter = number
+        place = queues.enter(place, for: lock.key)
+        room.book(1024 + 2 * lock.key.count + lock.owner.count, for: self)
+        room.park(self, for: frame)
+    }
+
+    override func concerns(_ shards: [Int]) -> Bool { shards.contains(shard) }
+
+    override func run(now: MonotonicTime, budget: inout Int) {
+        let standing = queues.standing(of: place, for: lock.key)
+        if standing == .replaced {
+            return refuse(.inDoubt("a later copy of the call waits in its place", mayRepeat: true, view: nil))
+        }
+        if interruption == .callerLeft { return refuse(RPCError(.cancelled, "the wait for the lock is cancelled")) }
+        let isFirst = standing == .first
+        var expiresAt = obstacle(isFirst: isFirst, now: now)
+        guard expiresAt != nil, interruption == nil, now < place.waitEnd else { return execute(isFirst, now: now) }
+        guard now < repeatAt else { return refuse(.lockIsHeld) }
+        if isFirst {
+            let interest = room.interests.interest(in: lock.key, isPrefix: false, shards: shard...shard, now: now)
+            room.listen(self, to: interest, now: now)
+            // Another thread may have released the lock before this one listened.
+            expiresAt = obstacle(isFirst: true, now: now)
+        }
+        guard let expiresAt else { return execute(isFirst, now: now) }
+        room.schedule(self, at: min(expiresAt, place.waitEnd, repeatAt))
+    }
+
+    /// When to look again at the latest. Nil = there is nothing to wait for.
+    private func obstacle(isFirst: Bool, now: MonotonicTime) -> MonotonicTime? {
+        handler.withStream(shard) { stream in
+            guard stream.role.isPrimary, let store = stream.store,
+                lock.call.isNone || stream.calls.find(lock.call) == .new
+            else { return nil }
+            let holder = store.withRecord(lock.key) { record in
+                record.hasValue(at: now) ? (isOwn: record.value.elementsEqual(lock.owner), end: record.expiresAt) : nil
+            }
+            guard let holder = holder ?? nil else { return isFirst ? nil : .max }
+            if holder.isOwn { return nil }
+            return isFirst && holder.end != 0 ? MonotonicTime(milliseconds: holder.end) : .max
+        }
+    }
+
+    /// The waiter leaves the queue only afterwards, so that its successor finds the lock taken.
+    private func execute(_ isFirst: Bool, now: MonotonicTime) {
+        var request = lock
+        request.ticket = place.ticket
+        request.waitMilliseconds = interruption == nil ? Int(place.waitEnd.milliseconds(since: now)) : 0
+        var frame = frame
+        frame.timeoutMilliseconds = deadline.map { UInt32(clamping: max(1, $0.milliseconds(since: now))) } ?? 0
+        room.remove(self)
+        handler.execute(request, frame, hasTurn: isFirst, now: now)
+        queues.leave(place, for: lock.key)
+    }
+
+    private func refuse(_ error: RPCError) {
+        address.send(error)
+        room.remove(self)
+        queues.leave(place, for: lock.key)
+    }
+}
+
+/// Tells the forwarder when the caller of a Lock stops waiting.
+final class ForwardedLock: Waiter {
+    private(set) var liveness = ConnectionLiveness()
+
+    override func run(now: MonotonicTime, budget: inout Int) {
+        if interruption != nil { liveness.hasEnded.store(true, ordering: .relaxed) }
+        // The forwarder lets it go when it has answered.
+        guard interruption == nil, !isKnownUniquelyReferenced(&liveness) else { return room.remove(self) }
+        room.schedule(self, at: now + room.handler.node.times.lease)
+    }
+}
+
+extension RPCError {
+    /// L3: the primary's answer to another node, before that node's request times out. The node asks again at once.
+    static let lockIsHeld = RPCError(.unavailable, "the lock has another owner: ask again", reason: .notReady)
+}
+
+extension Node {
+    func nextTicket() -> UInt64 { lockQueues.nextTicket(wall: environment.wall) }
+}
+
+extension RequestFrame {
+    /// The same request with other bytes.
+    func with(payload: UnsafeRawBufferPointer) -> RequestFrame {
+        var frame = RequestFrame(
+            method: method,
+            requestID: requestID,
+            timeoutMilliseconds: timeoutMilliseconds,
+            payload: payload,
+            connection: connection
+        )
+        frame.isRouted = isRouted
+        return frame
+    }
+}

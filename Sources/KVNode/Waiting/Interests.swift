@@ -1,0 +1,235 @@
+import KVCore
+import KVStorage
+import Synchronization
+
+/// A key or a prefix that somebody waits for. All its waiters at a node share it.
+final class Interest: @unchecked Sendable {
+    let key: [UInt8]
+    let isPrefix: Bool
+    /// The shards that can have its keys.
+    let shards: ClosedRange<Int>
+
+    // The lock of `Interests` guards the rest.
+    fileprivate var usedAt = MonotonicTime.zero
+    fileprivate var isForgotten = false
+    /// The loops that want to hear of the next write.
+    fileprivate var listeners: [WaitingRoom.Mailbox] = []
+    /// For each shard of a prefix; nil = nobody has read that shard here.
+    fileprivate var journals: [Journal?]
+
+    fileprivate init(key: [UInt8], isPrefix: Bool, shards: ClosedRange<Int>) {
+        self.key = key
+        self.isPrefix = isPrefix
+        self.shards = shards
+        journals = isPrefix ? Array(repeating: nil, count: shards.count) : []
+    }
+
+    /// Its memory, without the entries of its journals.
+    fileprivate var bytes: Int { 256 + key.count + journals.count * MemoryLayout<Journal?>.stride }
+
+    func matches(_ other: UnsafeRawBufferPointer) -> Bool {
+        (isPrefix || other.count == key.count) && other.begins(with: key)
+    }
+}
+
+/// What the watchers and lock waiters of a node wait for.
+///
+/// A write pays one branch while there are no interests, and a look into a Bloom filter while there are some. Only a
+/// write that passes the filter takes the lock, which comes after the shard's in the order of locks.
+final class Interests: @unchecked Sendable {
+    /// How long an interest outlives its last use, in milliseconds: longer than any wait.
+    static let retention: UInt64 = 30_000
+    /// What the journals of all prefixes may take.
+    private static let maxJournalBytes = 16 << 20
+    private static let filterWords = 8192
+    /// The filter sees only so many bytes of a prefix.
+    private static let filteredBytes = 62
+    private static let keysBit: UInt64 = 1 << 63
+
+    private struct State {
+        /// By the hash of their key or prefix.
+        var interests: [UInt64: [Interest]] = [:]
+        var prefixLengths: [Int] = []
+        var journalBytes = 0
+    }
+
+    /// What interests and waiters take, and may take.
+    let bytes = Atomic(0)
+    let limitBytes: Int
+
+    private let pool: MemoryPool
+    private let state = Mutex(State())
+    /// Bit n is set if the filter has prefixes of n bytes, and `keysBit` if it has keys.
+    private let lengths = Atomic<UInt64>(0)
+    private let filter: UnsafeMutablePointer<Atomic<UInt64>>
+
+    init(pool: MemoryPool) {
+        self.pool = pool
+        limitBytes = pool.limitBytes == 0 ? 512 << 20 : min(512 << 20, max(16 << 20, pool.limitBytes / 4))
+        let memory = UnsafeMutableRawPointer.allocate(byteCount: 8 * Self.filterWords, alignment: 64)
+        memory.initializeMemory(as: UInt8.self, repeating: 0, count: 8 * Self.filterWords)
+        filter = memory.bindMemory(to: Atomic<UInt64>.self, capacity: Self.filterWords)
+    }
+
+    deinit { filter.deallocate() }
+
+    /// Half of the memory is kept for the changes that watchers have read.
+    var hasRoomForWaiter: Bool { bytes.load(ordering: .relaxed) < limitBytes / 2 }
+    var hasRoomForChanges: Bool { bytes.load(ordering: .relaxed) < limitBytes }
+
+    // MARK: Writes
+
+    /// A record has been stored. The caller holds the shard's lock, if the replica is a member.
+    @inline(__always)
+    func note(_ record: StreamEntry.Record, _ version: Version, hash: UInt64, shard: @autoclosure () -> Int) {
+        let lengths = lengths.load(ordering: .relaxed)
+        if lengths != 0, mayMatch(record.key, hash: hash, lengths) { notify(record, version, hash: hash, shard()) }
+    }
+
+    @inline(never)
+    private func mayMatch(_ key: UnsafeRawBufferPointer, hash: UInt64, _ lengths: UInt64) -> Bool {
+        if lengths & Self.keysBit != 0, isInFilter(hash) { return true }
+        var left = lengths & ~Self.keysBit
+        while left != 0, left.trailingZeroBitCount <= key.count {
+            if isInFilter(self.hash(key, length: left.trailingZeroBitCount)) { return true }
+            left &= left - 1
+        }
+        return false
+    }
+
+    @inline(never)
+    private func notify(_ record: StreamEntry.Record, _ version: Version, hash: UInt64, _ shard: Int) {
+        state.withLock { state in
+            for interest in state.interests[hash] ?? [] where !interest.isPrefix && interest.matches(record.key) {
+                ring(interest)
+            }
+            for length in state.prefixLengths where length <= record.key.count {
+                for interest in state.interests[self.hash(record.key, length: length)] ?? [] {
+                    guard interest.isPrefix, interest.key.count == length, interest.matches(record.key),
+                        interest.shards.contains(shard)
+                    else { continue }
+                    let index = shard - interest.shards.lowerBound
+                    state.journalBytes += interest.journals[index]?.append(record, version) ?? 0
+                    ring(interest)
+                }
+            }
+            if state.journalBytes > Self.maxJournalBytes { Self.halveJournals(&state) }
+        }
+    }
+
+    private func ring(_ interest: Interest) {
+        for listener in interest.listeners { listener.post(.written(interest)) }
+        interest.listeners.removeAll(keepingCapacity: true)
+    }
+
+    private static func halveJournals(_ state: inout State) {
+        for interest in state.interests.values.joined() {
+            for index in interest.journals.indices { state.journalBytes += interest.journals[index]?.halve() ?? 0 }
+        }
+    }
+
+    // MARK: Waiters
+
+    /// Every write that a shard applies after this returns is noted.
+    func interest(in key: [UInt8], isPrefix: Bool, shards: ClosedRange<Int>, now: MonotonicTime) -> Interest {
+        let hash = key.withUnsafeBytes { self.hash($0, length: $0.count) }
+        return state.withLock { state in
+            if let known = state.interests[hash]?.first(where: { $0.isPrefix == isPrefix && $0.key == key }) {
+                known.usedAt = now
+                return known
+            }
+            let interest = Interest(key: key, isPrefix: isPrefix, shards: shards)
+            interest.usedAt = now
+            state.interests[hash, default: []].append(interest)
+            if isPrefix, !state.prefixLengths.contains(key.count) { state.prefixLengths.append(key.count) }
+            let (word, bit, length) = filterBits(of: interest)
+            filter[word].bitwiseOr(bit, ordering: .relaxed)
+            lengths.bitwiseOr(length, ordering: .relaxed)
+            bytes.add(interest.bytes, ordering: .relaxed)
+            return interest
+        }
+    }
+
+    /// The loop hears of the next write, once.
+    func listen(to interest: Interest, _ mailbox: WaitingRoom.Mailbox, now: MonotonicTime) {
+        state.withLock { _ in
+            interest.usedAt = now
+            if !interest.listeners.contains(where: { $0 === mailbox }) { interest.listeners.append(mailbox) }
+        }
+    }
+
+    /// A prefix's journal of a shard. The first call for a replica begins it. The caller holds the shard's lock, and
+    /// lets the copy go before the lock.
+    func journal(of interest: Interest, in stream: borrowing ShardStream) -> Journal {
+        let (index, start) = (stream.shard - interest.shards.lowerBound, stream.start)
+        let empty = Journal(generation: stream.generation, from: stream.last)
+        return state.withLock { state in
+            if interest.isForgotten { return empty }
+            if let known = interest.journals[index], known.generation == empty.generation, known.from >= start {
+                return known
+            }
+            state.journalBytes -= interest.journals[index]?.bytes ?? 0
+            interest.journals[index] = empty
+            return empty
+        }
+    }
+
+    /// Forgets the interests that nobody has used for the time of `retention`.
+    func forgetUnused(now: MonotonicTime) {
+        guard lengths.load(ordering: .relaxed) != 0 else { return }
+        state.withLock { state in
+            let unused = state.interests.values.joined().filter { now > $0.usedAt + Self.retention }
+            if unused.isEmpty { return }
+            for interest in unused {
+                interest.isForgotten = true
+                interest.listeners = []
+                state.journalBytes -= interest.journals.reduce(0) { $0 + ($1?.bytes ?? 0) }
+                bytes.subtract(interest.bytes, ordering: .relaxed)
+                let hash = interest.key.withUnsafeBytes { self.hash($0, length: $0.count) }
+                state.interests[hash]?.removeAll { $0 === interest }
+                if state.interests[hash]?.isEmpty == true { state.interests[hash] = nil }
+            }
+            rebuildFilter(&state)
+        }
+    }
+
+    // MARK: The filter
+
+    /// Writes go on meanwhile, so no bit that is needed is ever clear.
+    private func rebuildFilter(_ state: inout State) {
+        var (words, allLengths) = ([UInt64](repeating: 0, count: Self.filterWords), UInt64(0))
+        var prefixLengths: Set<Int> = []
+        for interest in state.interests.values.joined() {
+            let (word, bit, length) = filterBits(of: interest)
+            words[word] |= bit
+            allLengths |= length
+            if interest.isPrefix { prefixLengths.insert(interest.key.count) }
+        }
+        for index in words.indices { filter[index].store(words[index], ordering: .relaxed) }
+        lengths.store(allLengths, ordering: .relaxed)
+        state.prefixLengths = prefixLengths.sorted()
+    }
+
+    private func filterBits(of interest: Interest) -> (word: Int, bit: UInt64, length: UInt64) {
+        let length = interest.isPrefix ? min(interest.key.count, Self.filteredBytes) : interest.key.count
+        let (word, bit) = Self.place(of: interest.key.withUnsafeBytes { hash($0, length: length) })
+        return (word, bit, interest.isPrefix ? 1 << UInt64(length) : Self.keysBit)
+    }
+
+    /// Two bits of one word.
+    @inline(__always)
+    private static func place(of hash: UInt64) -> (word: Int, bit: UInt64) {
+        (Int(truncatingIfNeeded: hash >> 40) & (filterWords - 1), 1 &<< (hash >> 32) | 1 &<< (hash >> 24))
+    }
+
+    @inline(__always)
+    private func isInFilter(_ hash: UInt64) -> Bool {
+        let (word, bit) = Self.place(of: hash)
+        return filter[word].load(ordering: .relaxed) & bit == bit
+    }
+
+    @inline(__always)
+    private func hash(_ key: UnsafeRawBufferPointer, length: Int) -> UInt64 {
+        length == 0 ? 0 : pool.hash(UnsafeRawBufferPointer(start: key.baseAddress, count: length))
+    }
+}

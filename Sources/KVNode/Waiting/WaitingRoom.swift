@@ -1,0 +1,280 @@
+import KVCore
+import KVSharding
+import KVWire
+import Synchronization
+
+/// The watchers and lock waiters of one event loop. They run at the end of a pass, for a bounded time, so that they
+/// hold up no other request.
+final class WaitingRoom {
+    /// Takes events to the loop, from any thread.
+    final class Mailbox: Sendable {
+        enum Event: Sendable {
+            case written(Interest)
+            case wake(waiter: Int)
+            /// Another node has answered a watcher's request.
+            case relayed(waiter: Int, request: Int, Result<WatchResponse, RPCError>)
+        }
+
+        private let loop: any LateAnswers
+        private let events = Mutex<[Event]>([])
+        private let hasEvents = Atomic(false)
+
+        init(_ loop: any LateAnswers) { self.loop = loop }
+
+        func post(_ event: Event) {
+            let hadEvents = events.withLock { events in
+                events.append(event)
+                return hasEvents.exchange(true, ordering: .releasing)
+            }
+            if !hadEvents { loop.wake() }
+        }
+
+        fileprivate func take() -> [Event] {
+            guard hasEvents.load(ordering: .acquiring) else { return [] }
+            return events.withLock { events in
+                hasEvents.store(false, ordering: .relaxed)
+                return exchange(&events, with: [])
+            }
+        }
+    }
+
+    /// Who can answer for a shard.
+    struct Route: Equatable {
+        /// The generation of this node's replica, if that is a member with a lease.
+        var leased: UInt64?
+        var isPrimary = false
+        var view: UInt64 = 0
+        /// The primary first.
+        var members: [String] = []
+    }
+
+    /// The work of all waiters in one pass, in nanoseconds by estimate.
+    private static let passBudget = 200_000
+
+    unowned let handler: NodeHandler
+    let interests: Interests
+    let mailbox: Mailbox
+    /// For the answers of locks.
+    let output = OutputBuffer()
+    var random: SeededRandom
+    /// Watchers between two requests, by the names in their cursors.
+    var restingWatchers: [UInt64: Watcher] = [:]
+    private(set) var isDraining = false
+
+    private var waiters: [Int: Waiter] = [:]
+    private var lastNumber = 0
+    private var scheduled: ArraySlice<Waiter> = []
+    /// By connection and request id.
+    private var requests: [UInt64: [UInt32: Waiter]] = [:]
+    private var listeners: [ObjectIdentifier: [Int: Waiter]] = [:]
+    /// For each shard, who waits for a commit (S4).
+    private var holders: [Int: [(waiter: Int, version: Version, generation: UInt64)]] = [:]
+    private var routes: [Route]
+    private var routesDueAt = MonotonicTime.zero
+    /// The least `dueAt` of a waiter, and when all waiters were last looked through.
+    private var nextDueAt = MonotonicTime.max
+    private var searchedAt = MonotonicTime.zero
+
+    init(_ handler: NodeHandler) {
+        self.handler = handler
+        interests = handler.table.settings.interests
+        mailbox = Mailbox(handler.answers)
+        random = SeededRandom(seed: ~handler.node.randomNumber(UInt64(handler.index) + 2))
+        routes = Array(repeating: Route(), count: handler.table.shardCount)
+    }
+
+    var count: Int { waiters.count }
+
+    // MARK: Waiters
+
+    func nextNumber() -> Int {
+        lastNumber += 1
+        return lastNumber
+    }
+
+    /// The request waits from now on, and its waiter runs at the end of this pass.
+    func park(_ waiter: Waiter, for frame: RequestFrame) {
+        waiters[waiter.number] = waiter
+        waiter.request = (frame.connection, frame.requestID)
+        waiter.interruption = isDraining ? .askAgain : nil
+        requests[frame.connection, default: [:]][frame.requestID] = waiter
+        schedule(waiter)
+    }
+
+    /// The waiter's request has its answer.
+    func unpark(_ waiter: Waiter) {
+        stopListening(waiter)
+        guard let (connection, id) = waiter.request.take(), requests[connection]?[id] === waiter else { return }
+        requests[connection]?[id] = nil
+        if requests[connection]?.isEmpty == true { requests[connection] = nil }
+    }
+
+    func remove(_ waiter: Waiter) {
+        unpark(waiter)
+        book(-waiter.bytes, for: waiter)
+        waiters[waiter.number] = nil
+    }
+
+    func book(_ bytes: Int, for waiter: Waiter) {
+        waiter.bytes += bytes
+        interests.bytes.add(bytes, ordering: .relaxed)
+    }
+
+    func schedule(_ waiter: Waiter) {
+        if !exchange(&waiter.isScheduled, with: true) { scheduled.append(waiter) }
+    }
+
+    func schedule(_ waiter: Waiter, at time: MonotonicTime) {
+        waiter.dueAt = time
+        nextDueAt = min(nextDueAt, time)
+    }
+
+    /// The waiter notices the next write of its interest. It must read after this call.
+    func listen(_ waiter: Waiter, to interest: Interest, now: MonotonicTime) {
+        interests.listen(to: interest, mailbox, now: now)
+        if waiter.awaited === interest { return }
+        stopListening(waiter)
+        waiter.awaited = interest
+        listeners[ObjectIdentifier(interest), default: [:]][waiter.number] = waiter
+    }
+
+    private func stopListening(_ waiter: Waiter) {
+        guard let interest = waiter.awaited.take().map(ObjectIdentifier.init) else { return }
+        listeners[interest]?[waiter.number] = nil
+        if listeners[interest]?.isEmpty == true { listeners[interest] = nil }
+    }
+
+    /// When a request's wait ends at the latest: early enough for the answer to reach a caller with a timeout.
+    static func latestEnd(of frame: RequestFrame, now: MonotonicTime) -> MonotonicTime {
+        let timeout = UInt64(frame.timeoutMilliseconds)
+        return timeout == 0 ? .max : now + (timeout - min(500, timeout / 4))
+    }
+
+    // MARK: Interruptions
+
+    func cancel(_ requestID: UInt32, of connection: UInt64) {
+        if let waiter = requests[connection]?[requestID] { interrupt([waiter], .callerLeft) }
+    }
+
+    func cancelAll(of connection: UInt64) {
+        if let waiters = requests[connection] { interrupt(Array(waiters.values), .callerLeft) }
+    }
+
+    func endWaits(isDraining: Bool) {
+        if isDraining { self.isDraining = true }
+        interrupt(requests.values.flatMap(\.values), .askAgain)
+    }
+
+    private func interrupt(_ waiters: [Waiter], _ interruption: Waiter.Interruption) {
+        for waiter in waiters.sorted(by: { $0.number < $1.number }) {
+            if waiter.interruption != .callerLeft { waiter.interruption = interruption }
+            schedule(waiter)
+        }
+        handler.answers.wake()
+    }
+
+    // MARK: Commits
+
+    /// The waiter runs when this replica has committed the version, or has ended.
+    func hold(_ waiter: Waiter, until version: Version, of shard: Int, generation: UInt64) {
+        if holders[shard] == nil { handler.look(at: shard) }
+        holders[shard, default: []].append((waiter.number, version, generation))
+    }
+
+    func isHolding(for shard: Int) -> Bool { !holders.isEmpty && holders[shard] != nil }
+
+    func release(_ shard: Int, by progress: StreamProgress) {
+        holders[shard]?.removeAll { holder in
+            guard holder.version <= progress.commit || holder.generation != progress.generation else { return false }
+            if let waiter = waiters[holder.waiter] { schedule(waiter) }
+            return true
+        }
+        if holders[shard]?.isEmpty == true { holders[shard] = nil }
+    }
+
+    // MARK: Routes
+
+    func route(of shard: Int) -> Route { routes[shard - 1] }
+
+    /// A waiter has found that the lease is gone. All waiters notice when it is back.
+    func noteLostLease(of shard: Int) { routes[shard - 1].leased = nil }
+
+    private func refreshRoutes(now: MonotonicTime) {
+        routesDueAt = now + handler.node.times.lease / 10
+        var changed: [Int] = []
+        for shard in 1...routes.count {
+            let view = handler.node.directory.view(of: shard)
+            var route = Route(view: view?.number ?? 0, members: view?.members.map(\.node) ?? [])
+            if handler.table.store(shard) != nil {
+                let hasLease = handler.table.hasLease(shard, now: now)
+                (route.leased, route.isPrimary) = handler.withStream(shard) {
+                    (hasLease && $0.role.isMember ? $0.generation : nil, $0.role.isPrimary)
+                }
+            }
+            if exchange(&routes[shard - 1], with: route) != route { changed.append(shard) }
+        }
+        if !changed.isEmpty { notify(waiters.values.filter { $0.concerns(changed) }) }
+    }
+
+    // MARK: The pass
+
+    func run(now: MonotonicTime) {
+        for event in mailbox.take() { take(event, now: now) }
+        if !waiters.isEmpty, now >= routesDueAt { refreshRoutes(now: now) }
+        if now >= searchAt { findDueWaiters(now: now) }
+        var budget = Self.passBudget
+        while budget > 0, let waiter = scheduled.popFirst() {
+            waiter.isScheduled = false
+            guard waiters[waiter.number] === waiter else { continue }
+            budget -= 1000
+            waiter.run(now: now, budget: &budget)
+        }
+        // A slice keeps what it has dropped.
+        if scheduled.startIndex > scheduled.count { scheduled = Array(scheduled)[...] }
+    }
+
+    /// When it wants the next pass.
+    var dueAt: MonotonicTime { !scheduled.isEmpty ? .zero : waiters.isEmpty ? .max : min(routesDueAt, searchAt) }
+
+    /// The more waiters there are, the less often they are looked through: 10,000 once in 100 ms.
+    private var searchAt: MonotonicTime { max(nextDueAt, searchedAt + UInt64(min(100, waiters.count / 100))) }
+
+    private func findDueWaiters(now: MonotonicTime) {
+        (searchedAt, nextDueAt) = (now, .max)
+        var due: [Waiter] = []
+        for waiter in waiters.values {
+            if waiter.dueAt <= now { due.append(waiter) } else { nextDueAt = min(nextDueAt, waiter.dueAt) }
+        }
+        notify(due)
+    }
+
+    private func take(_ event: Mailbox.Event, now: MonotonicTime) {
+        switch event {
+        case .written(let interest):
+            let listeners = listeners.removeValue(forKey: ObjectIdentifier(interest)) ?? [:]
+            for waiter in listeners.values { waiter.awaited = nil }
+            notify(Array(listeners.values))
+        case .wake(let number): waiters[number]?.notice()
+        case .relayed(let number, let request, let result):
+            (waiters[number] as? Watcher)?.take(result, of: request, now: now)
+        }
+    }
+
+    private func notify(_ waiters: [Waiter]) {
+        for waiter in waiters.sorted(by: { $0.number < $1.number }) { waiter.notice() }
+    }
+}
+
+extension NodeHandler {
+    /// Made for the first request that waits, so that other loops pay nothing for it.
+    var waitingRoom: WaitingRoom {
+        if room == nil { room = WaitingRoom(self) }
+        return room!
+    }
+
+    package func cancel(_ requestID: UInt32, of connection: UInt64) { room?.cancel(requestID, of: connection) }
+
+    package func stoppedSending(connection: UInt64) { room?.cancelAll(of: connection) }
+
+    package func beginDraining() { waitingRoom.endWaits(isDraining: true) }
+}

@@ -1,0 +1,196 @@
+import KVCore
+import KVStorage
+import KVWire
+
+/// Where a scan goes on. Clients send it back as they got it.
+struct ScanToken {
+    var shard: Int
+    /// Nil = at the shard's beginning.
+    var page: PageToken?
+    /// Another node has forwarded the request, so its recipient must not.
+    var isForwarded = false
+
+    var bytes: [UInt8] {
+        var bytes: [UInt8] = [isForwarded ? 1 : 0]
+        bytes.append(bytesOf: UInt32(shard))
+        return bytes + (page?.bytes ?? [])
+    }
+}
+
+extension ScanToken {
+    /// Nil for bytes that are no token.
+    init?(_ bytes: [UInt8]) {
+        guard bytes.count == 5 || bytes.count == 5 + PageToken.byteCount, bytes[0] <= 1 else { return nil }
+        let shard = bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: 1, as: UInt32.self) }
+        self.init(shard: Int(shard), page: PageToken(Array(bytes[5...])), isForwarded: bytes[0] == 1)
+    }
+}
+
+extension NodeHandler {
+    /// - Returns: what writes the page; nil = it comes later, from another node.
+    func scan(_ frame: RequestFrame, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
+        var request = try ScanRequest(decoding: frame.payload)
+        let shards = try shards(of: request.prefix, isPrefix: true, for: .scan)
+        guard var token = request.pageToken.isEmpty ? ScanToken(shard: shards.lowerBound) : ScanToken(request.pageToken),
+            shards.contains(token.shard)
+        else {
+            throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page, with its prefix")
+        }
+        let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
+        request.maxPageBytes = min(asked, ContentsAnswer.maxPageBytes)
+        if let place = scanPlace(token, now: now) {
+            return ScanAnswer(self, request, frame, at: place, lastShard: shards.upperBound, now: now)
+        }
+        if token.isForwarded { throw node.directory.notReady(token.shard) }
+        guard node.forwarder.hasRoom(for: request.maxPageBytes) else { throw Overload.error }
+        token.isForwarded = true
+        request.pageToken = token.bytes
+        lateBytes += request.maxPageBytes
+        let caller = Forwarder.Caller(
+            shard: token.shard,
+            address: address(of: frame),
+            deadline: deadline(of: frame, now: now),
+            connection: liveness(of: frame.connection),
+            bytes: request.maxPageBytes
+        )
+        node.forwarder.read(request, for: caller)
+        return nil
+    }
+
+    /// S6. A position holds only in its own table. So the primary begins each shard, whichever node is asked, and a
+    /// token of another table begins the shard again. Nil = this node cannot answer.
+    fileprivate func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
+        withStream(token.shard) { stream in
+            guard let store = stream.store, table.hasLease(token.shard, now: now) else { return nil }
+            let isOwn = token.page?.incarnation == node.process && token.page?.store == stream.generation
+            guard isOwn || stream.role.isPrimary else { return nil }
+            let cursor = isOwn ? token.page?.cursor : nil
+            return .init(shard: token.shard, store: store, generation: stream.generation, cursor: cursor ?? .start)
+        }
+    }
+}
+
+/// A page of a Scan, in steps. It goes on into the next shard while it has room, and this node can answer for that one.
+///
+/// A page is a read: it leaves when its newest record is committed (S4).
+final class ScanAnswer: LongAnswer {
+    struct Place {
+        let shard: Int
+        let store: ShardStore
+        let generation: UInt64
+        /// Nil = the shard's end is reached.
+        var cursor: ScanCursor?
+    }
+
+    /// What an item takes in a response beside its key and value, at most.
+    private static let itemBytes = 48
+    /// A page ends after so many steps or milliseconds, even if it is empty.
+    private static let (maxSteps, maxMilliseconds) = (256, UInt64(50))
+
+    private let handler: NodeHandler
+    private let request: ScanRequest
+    /// Without its payload.
+    private let frame: RequestFrame
+    private let lastShard: Int
+    private let endAt: MonotonicTime
+    private var place: Place
+    /// The newest version of the shard on which the page depends.
+    private var newest = Version.none
+    private var bytes = 0
+    private var stepsLeft = ScanAnswer.maxSteps
+    /// Where the response begins in the output.
+    private var start: Int?
+
+    init(
+        _ handler: NodeHandler,
+        _ request: ScanRequest,
+        _ frame: RequestFrame,
+        at place: Place,
+        lastShard: Int,
+        now: MonotonicTime
+    ) {
+        self.handler = handler
+        self.request = request
+        self.frame = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
+        self.place = place
+        self.lastShard = lastShard
+        endAt = now + Self.maxMilliseconds
+    }
+
+    func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
+        let isFirst = start == nil
+        if isFirst {
+            start = output.count
+            handler.frames.beginFrame(in: output)
+        }
+        if isFirst || bytes < request.maxPageBytes && stepsLeft > 0 && now < endAt {
+            stepsLeft -= 1
+            if place.cursor != nil || beginNextShard(now: now), handler.withStores({ read(now: now, output) }) {
+                return false
+            }
+        }
+        finish(now: now, output)
+        return true
+    }
+
+    /// A page is held for one shard only, so the shard before must have committed what the page shows.
+    private func beginNextShard(now: MonotonicTime) -> Bool {
+        guard place.shard < lastShard,
+            handler.withStream(place.shard, { $0.generation == place.generation && newest <= $0.commit }),
+            let next = handler.scanPlace(ScanToken(shard: place.shard + 1), now: now)
+        else { return false }
+        (place, newest) = (next, .none)
+        return true
+    }
+
+    /// Appends the records of one step. False = the page has to end before them.
+    private func read(now: MonotonicTime, _ output: OutputBuffer) -> Bool {
+        guard let from = place.cursor, handler.table.store(place.shard)?.takeUnretainedValue() === place.store else {
+            return false
+        }
+        // A very large value needs a page of its own.
+        for maxBytes in [request.maxPageBytes - bytes, 1] {
+            var (part, added) = (ScanResponse(), 0)
+            let next = place.store.scan(from: from, maxBytes: maxBytes, budget: 4 * NodeHandler.stepBudget) { record in
+                guard record.key.begins(with: request.prefix) else { return false }
+                // That a record is left out depends on it too.
+                newest = max(newest, record.version)
+                guard record.hasValue(at: now) else { return false }
+                part.items.append(item(record, now: now))
+                added += record.key.count + (request.keysOnly ? 0 : record.value.count)
+                return true
+            }
+            let isEmpty = bytes == 0
+            let size = output.count - start! + added + Self.itemBytes * part.items.count + 128
+            guard size <= handler.limits.maxPayloadBytes || isEmpty && maxBytes == 1 else {
+                if isEmpty { continue } else { return false }
+            }
+            // The repeated fields of messages that follow each other are put together.
+            if !part.items.isEmpty { part.append(to: output) }
+            (place.cursor, bytes) = (next, bytes + added)
+            break
+        }
+        return true
+    }
+
+    private func item(_ record: RecordView, now: MonotonicTime) -> ScanResponse.Item {
+        ScanResponse.Item(
+            key: Array(record.key),
+            value: request.keysOnly ? [] : Array(record.value),
+            ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: now.milliseconds),
+            version: record.version,
+            valueBytes: record.value.count
+        )
+    }
+
+    private func finish(now: MonotonicTime, _ output: OutputBuffer) {
+        var next = place.shard < lastShard ? ScanToken(shard: place.shard + 1) : nil
+        if let cursor = place.cursor {
+            let page = PageToken(incarnation: handler.node.process, store: place.generation, cursor: cursor)
+            next = ScanToken(shard: place.shard, page: page)
+        }
+        if let next { ScanResponse(nextPageToken: next.bytes, nextShard: next.shard).append(to: output) }
+        handler.frames.endFrame(frame.requestID, from: start!, in: output)
+        handler.holdPage(frame, from: start!, in: output, of: place.shard, place.generation, until: newest, now: now)
+    }
+}

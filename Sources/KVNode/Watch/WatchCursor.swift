@@ -1,0 +1,94 @@
+import KVCore
+import KVStorage
+
+/// How far a watcher has come in one shard.
+struct WatchPosition: Equatable, Sendable {
+    /// A pass over the shard's table, which reports the records above `since` and up to `through`.
+    struct Pass: Equatable, Sendable {
+        var through: Version
+        /// A position in a table holds only there, so the pass stays at this node while that is a member.
+        var node: UInt64
+        var store: UInt64
+        var cursor: ScanCursor
+    }
+
+    /// The watcher knows all changes up to this committed version. None = it wants the values that are there.
+    var since = Version.none
+    /// It begins at the shard's newest version, which is not known yet.
+    var isFromNow = false
+    var pass: Pass?
+}
+
+/// All that a node needs to continue a watch. Clients send it back as they got it.
+struct WatchCursor: Equatable {
+    struct Shard: Equatable, Sendable {
+        let number: Int
+        var position: WatchPosition
+    }
+
+    /// Names the watcher, so that a node can find what it has read ahead.
+    var id: UInt64
+    /// Another node asks, for some of its watcher's shards. The recipient asks nobody else.
+    var isRelayed = false
+    /// In ascending order.
+    var shards: [Shard]
+
+    private static let format: UInt8 = 1
+
+    /// - Parameter check: a hash of what is watched.
+    func bytes(check: UInt32) -> [UInt8] {
+        var bytes = [Self.format, isRelayed ? 1 : 0]
+        bytes.reserveCapacity(16 + 13 * shards.count)
+        bytes.append(bytesOf: check)
+        bytes.append(bytesOf: id)
+        for shard in shards {
+            bytes.append(bytesOf: UInt32(shard.number))
+            bytes.append(bytesOf: shard.position.since)
+            bytes.append(shard.position.isFromNow ? 1 : shard.position.pass == nil ? 0 : 2)
+            guard !shard.position.isFromNow, let pass = shard.position.pass else { continue }
+            bytes.append(bytesOf: pass.through)
+            bytes.append(bytesOf: pass.node)
+            bytes.append(bytesOf: pass.store)
+            bytes.append(bytesOf: pass.cursor.stripe)
+            bytes.append(bytesOf: pass.cursor.position)
+        }
+        return bytes
+    }
+}
+
+extension WatchCursor {
+    /// Nil = the bytes are no cursor of a watch with this check and these shards.
+    init?(_ bytes: [UInt8], check: UInt32, shards range: ClosedRange<Int>) {
+        var (offset, isCutOff) = (0, false)
+        func read<Number: FixedWidthInteger & BitwiseCopyable>(_: Number.Type) -> Number {
+            defer { offset += MemoryLayout<Number>.size }
+            isCutOff = offset + MemoryLayout<Number>.size > bytes.count
+            return isCutOff ? 0 : bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: offset, as: Number.self) }
+        }
+        guard read(UInt8.self) == Self.format else { return nil }
+        let isRelayed = read(UInt8.self) != 0
+        guard read(UInt32.self) == check else { return nil }
+        let id = read(UInt64.self)
+        var shards: [Shard] = []
+        while offset < bytes.count {
+            let number = Int(read(UInt32.self))
+            guard range.contains(number), number > shards.last?.number ?? 0 else { return nil }
+            var position = WatchPosition(since: Version(rawValue: read(UInt64.self)))
+            switch read(UInt8.self) {
+            case 0: break
+            case 1: position.isFromNow = true
+            case 2:
+                position.pass = WatchPosition.Pass(
+                    through: Version(rawValue: read(UInt64.self)),
+                    node: read(UInt64.self),
+                    store: read(UInt64.self),
+                    cursor: ScanCursor(stripe: read(UInt32.self), position: read(UInt64.self))
+                )
+            default: return nil
+            }
+            shards.append(Shard(number: number, position: position))
+        }
+        guard !isCutOff, isRelayed ? !shards.isEmpty : shards.count == range.count else { return nil }
+        self.init(id: id, isRelayed: isRelayed, shards: shards)
+    }
+}

@@ -1,0 +1,382 @@
+import KVCore
+import KVWire
+
+/// Collects the changes of a watch from all its shards, and answers its requests (W1 to W4).
+///
+/// It reads the shards of which this node is a member with a lease, and asks the primaries of the others, with one
+/// request for each node. Between two requests it rests for a moment, with what it has read ahead. That only saves
+/// work: a cursor has all that another watcher needs to take over.
+final class Watcher: Waiter {
+    private struct Part {
+        enum State: Equatable {
+            case idle
+            /// A request to another node is under way.
+            case asked(request: Int, node: String)
+            /// One of `batches` has its changes.
+            case read
+        }
+
+        let shard: Int
+        /// What the next answer may say without any further change.
+        var position: WatchPosition
+        var state = State.idle
+        /// Somebody has answered for it, or has failed to.
+        var isHeard = false
+        /// Since when nobody could answer for it.
+        var failingSince: MonotonicTime?
+    }
+
+    /// Changes, and the positions that follow them.
+    private struct Batch {
+        let changes: [WatchResponse.Change]
+        let positions: [(part: Int, position: WatchPosition)]
+        let bytes: Int
+        /// S4: what this node's replica has yet to commit.
+        var hold: (version: Version, generation: UInt64)?
+        var hasMore = false
+    }
+
+    private struct Poll {
+        let address: ReplyAddress
+        /// When it is answered without a change.
+        let waitEnd: MonotonicTime
+        /// Until when it waits for the shards that have not been heard. Otherwise busy shards could starve the others.
+        let graceEnd: MonotonicTime
+        let latestEnd: MonotonicTime
+    }
+
+    private enum Source: Equatable { case here, node(String), nowhere }
+
+    // Times in milliseconds.
+    static let longestWait: UInt64 = 20_000
+    /// With the longest wait, a cursor is never older than a tombstone can get.
+    private static let longestRelayedWait: UInt64 = 10_000
+    private static let longestRest: UInt64 = 5000
+    /// What an answer may hold, and what a watcher may have read ahead, unless one value is larger.
+    private static let maxBytes = 4 << 20
+
+    private let id: UInt64
+    private let isRelayed: Bool
+    private let check: UInt32
+    private let beganAt: MonotonicTime
+    private var interest: Interest
+    private var parts: [Part]
+    private var batches: [Batch] = []
+    private var poll: Poll?
+    /// The cursor of its last answer.
+    private var issued: [UInt8] = []
+    /// A round looks at each part once. It goes on where the one before has stopped.
+    private var nextPart: Int
+    private var partsLeft = 0
+    private var needsRound = false
+    private var lastRequest = 0
+    /// When it asks again for the parts that have failed.
+    private var retryAt = MonotonicTime.zero
+    private var expiresAt = MonotonicTime.max
+    private var isLost = false
+
+    init(_ cursor: WatchCursor, of interest: Interest, check: UInt32, in room: WaitingRoom, now: MonotonicTime) {
+        (id, isRelayed, beganAt) = (cursor.id, cursor.isRelayed, now)
+        self.check = check
+        self.interest = interest
+        parts = cursor.shards.map { Part(shard: $0.number, position: $0.position) }
+        nextPart = Int(room.random.next() % UInt64(parts.count))
+        super.init(in: room)
+        room.book(1024 + parts.count * (MemoryLayout<Part>.stride + 16), for: self)
+    }
+
+    private var node: Node { room.handler.node }
+    private var name: UInt64 { WatchCursor(id: id, isRelayed: isRelayed, shards: []).name }
+    /// Each part knows where it begins.
+    private var hasBegun: Bool { !parts.contains { $0.position.isFromNow } }
+
+    // MARK: Requests
+
+    /// Whether the request follows this watcher's last answer.
+    func expects(_ request: WatchRequest) -> Bool { request.cursor == issued && request.key == interest.key }
+
+    func begin(_ request: WatchRequest, _ frame: RequestFrame, of interest: Interest, now: MonotonicTime) {
+        self.interest = interest
+        issued = request.cursor
+        let asked = UInt64(clamping: request.waitMilliseconds)
+        let wait = request.cursor.isEmpty || !hasBegun ? 0 : asked == 0 ? Self.longestWait : min(asked, Self.longestWait)
+        let latestEnd = min(WaitingRoom.latestEnd(of: frame, now: now), now + Self.longestWait)
+        poll = Poll(
+            address: room.handler.address(of: frame),
+            waitEnd: min(now + wait, latestEnd),
+            graceEnd: min(now + node.times.heartbeat, latestEnd),
+            latestEnd: latestEnd
+        )
+        (partsLeft, needsRound) = (0, true)
+        room.park(self, for: frame)
+    }
+
+    override func notice() {
+        needsRound = true
+        room.schedule(self)
+    }
+
+    override func concerns(_ shards: [Int]) -> Bool { poll != nil && shards.contains(where: interest.shards.contains) }
+
+    override func run(now: MonotonicTime, budget: inout Int) {
+        guard let poll else { return now >= dueAt ? end() : () }
+        if let interruption {
+            // It gets no change, because its token may be revoked.
+            if interruption == .callerLeft { poll.address.send(RPCError(.cancelled, "the watch is cancelled")) }
+            if interruption == .askAgain {
+                hasBegun ? poll.address.send(WatchResponse(cursor: cursor)) : poll.address.send(notReady(parts[0]))
+            }
+            return end()
+        }
+        releaseCommitted()
+        if partsLeft == 0, exchange(&needsRound, with: false) {
+            (partsLeft, expiresAt) = (parts.count, .max)
+            room.listen(self, to: interest, now: now)
+        }
+        let wasBegun = hasBegun
+        var isFull = isFull
+        while partsLeft > 0, !isFull, !isLost {
+            guard budget > 0 else { return room.schedule(self) }
+            let count = batches.count
+            if wasBegun || parts[nextPart].position.isFromNow { budget -= visit(nextPart, now: now) }
+            (nextPart, partsLeft) = ((nextPart + 1) % parts.count, partsLeft - 1)
+            if batches.count != count { isFull = self.isFull }
+        }
+        if isLost {
+            poll.address.send(WatchResponse(beginAgain: true))
+            return end()
+        }
+        askOtherNodes(onlyUnbegun: !wasBegun, now: now)
+        budget -= 50 * parts.count
+        if answer(poll, now: now, budget: &budget) { return rest(now: now) }
+        if needsRound, !isFull { room.schedule(self) }
+        room.schedule(self, at: nextTime(poll, isFull: isFull, now: now))
+    }
+
+    private var isFull: Bool {
+        let ready = batches.reduce(0) { $0 + ($1.hold == nil ? $1.bytes : 0) }
+        if !room.interests.hasRoomForChanges { return true }
+        return hasBegun && (ready >= NodeHandler.changeBytes || batches.reduce(0) { $0 + $1.bytes } >= Self.maxBytes)
+    }
+
+    private func nextTime(_ poll: Poll, isFull: Bool, now: MonotonicTime) -> MonotonicTime {
+        var times = [poll.waitEnd, poll.latestEnd, expiresAt, retryAt, isFull ? now + 10 : .max]
+        if parts.contains(where: { !$0.isHeard }) { times.append(poll.graceEnd) }
+        if let since = parts.compactMap(\.failingSince).min() { times.append(since + node.times.isolation) }
+        return times.filter { $0 > now }.min() ?? now
+    }
+
+    /// Returns whether the request has its answer.
+    private func answer(_ poll: Poll, now: MonotonicTime, budget: inout Int) -> Bool {
+        let (hasBegun, hasChanges) = (hasBegun, batches.contains { $0.hold == nil })
+        // W4: this node may be cut off, so its caller had better ask another one.
+        let failing = parts.first { $0.failingSince.map { now >= $0 + node.times.isolation } ?? false }
+        let unbegun = now >= poll.latestEnd ? parts.first { $0.position.isFromNow } : nil
+        if !(hasBegun && hasChanges), let part = failing ?? unbegun {
+            for index in parts.indices where parts[index].failingSince != nil { parts[index].failingSince = now }
+            poll.address.send(notReady(part))
+            return true
+        }
+        let isHeard = now >= poll.graceEnd || !parts.contains { !$0.isHeard && $0.state != .idle }
+        guard hasBegun, isHeard, hasChanges || now >= poll.waitEnd else { return false }
+        var (response, bytes) = (WatchResponse(), 0)
+        let limit = min(Self.maxBytes, node.limits.maxPayloadBytes - 64 * parts.count)
+        batches.removeAll { batch in
+            guard batch.hold == nil, bytes == 0 || bytes + batch.bytes <= limit else { return false }
+            response.changes += batch.changes
+            bytes += batch.bytes
+            advance(by: batch)
+            return true
+        }
+        issued = cursor
+        response.cursor = issued
+        poll.address.send(response)
+        budget -= 5000 + bytes / 2
+        return true
+    }
+
+    private var cursor: [UInt8] { cursor(of: Array(parts.indices), isRelayed: isRelayed) }
+
+    private func cursor(of indices: [Int], isRelayed: Bool) -> [UInt8] {
+        let shards = indices.map { WatchCursor.Shard(number: parts[$0].shard, position: parts[$0].position) }
+        return WatchCursor(id: id, isRelayed: isRelayed, shards: shards).bytes(check: check)
+    }
+
+    private func notReady(_ part: Part) -> RPCError {
+        var error = node.directory.notReady(part.shard)
+        error.view = nil
+        return error
+    }
+
+    private func rest(now: MonotonicTime) {
+        poll = nil
+        guard !issued.isEmpty else { return end() }
+        room.unpark(self)
+        if let other = room.restingWatchers.updateValue(self, forKey: name) { room.remove(other) }
+        room.schedule(self, at: now + Self.longestRest)
+    }
+
+    private func end() {
+        poll = nil
+        if room.restingWatchers[name] === self { room.restingWatchers[name] = nil }
+        room.remove(self)
+    }
+
+    // MARK: This node's shards
+
+    private func source(of part: Part) -> Source {
+        let route = room.route(of: part.shard)
+        if !isRelayed, let pass = part.position.pass, part.failingSince == nil,
+            let member = route.members.first(where: { $0.hash64 == pass.node }), member != node.name
+        {
+            return .node(member)
+        }
+        if route.leased != nil { return .here }
+        guard !isRelayed, route.view > 0, let primary = route.members.first, primary != node.name else {
+            return .nowhere
+        }
+        return .node(primary)
+    }
+
+    /// Returns its cost.
+    private func visit(_ index: Int, now: MonotonicTime) -> Int {
+        let source = source(of: parts[index])
+        if case .asked(let request, let node) = parts[index].state, source != .node(node) {
+            // The node may hang. Its answer would not say which shard a change is of, so nothing of it counts.
+            for other in parts(askedBy: request) { parts[other].state = .idle }
+            needsRound = true
+        }
+        guard parts[index].state == .idle else { return 50 }
+        if source == .nowhere { fail(index, now: now) }
+        guard source == .here else { return 50 }
+        let shard = parts[index].shard
+        switch room.handler.changes(for: interest, in: shard, from: parts[index].position, now: now) {
+        case .lost: isLost = true
+        case .unavailable:
+            room.noteLostLease(of: shard)
+            needsRound = true
+        case .read(let found):
+            take(found, for: index, now: now)
+            return found.cost
+        }
+        return 300
+    }
+
+    private func take(_ found: ShardChanges, for index: Int, now: MonotonicTime) {
+        let shard = parts[index].shard
+        var batch = Batch(changes: found.changes, positions: [(index, found.next)], bytes: found.bytes)
+        batch.hasMore = found.hasMore
+        let commit = room.handler.withStream(shard) { $0.generation == found.generation ? $0.commit : .none }
+        if found.needed > commit, !node.ablations.contains(.holdWatch) {
+            batch.hold = (found.needed, found.generation)
+            room.hold(self, until: found.needed, of: shard, generation: found.generation)
+        }
+        add(batch)
+        guard found.expiresAt <= now else { return expiresAt = found.expiresAt }
+        // A read makes the primary end a value that is past its deadline.
+        guard let primary = room.route(of: shard).members.first else { return }
+        let get = GetRequest(key: interest.key, metadataOnly: true, view: View.Number.unknown)
+        node.environment.send(get, to: primary, timeoutMilliseconds: UInt32(node.times.silence)) { _ in }
+    }
+
+    private func add(_ batch: Batch) {
+        room.book(batch.bytes, for: self)
+        for (index, _) in batch.positions {
+            parts[index].state = .read
+            parts[index].failingSince = nil
+            if batch.hold == nil { parts[index].isHeard = true }
+        }
+        if batch.hold == nil, batch.changes.isEmpty { advance(by: batch) } else { batches.append(batch) }
+    }
+
+    private func advance(by batch: Batch) {
+        room.book(-batch.bytes, for: self)
+        for (index, position) in batch.positions { (parts[index].position, parts[index].state) = (position, .idle) }
+        if batch.hasMore { needsRound = true }
+    }
+
+    /// S4. A replica that has ended, or has lost its lease, may never learn of the commit.
+    private func releaseCommitted() {
+        guard batches.contains(where: { $0.hold != nil }) else { return }
+        for var batch in exchange(&batches, with: []) {
+            guard let hold = batch.hold else {
+                batches.append(batch)
+                continue
+            }
+            let index = batch.positions[0].part
+            let shard = parts[index].shard
+            let commit = room.handler.withStream(shard) { $0.generation == hold.generation ? $0.commit : nil }
+            room.book(-batch.bytes, for: self)
+            if let commit, commit >= hold.version {
+                // The rounds have left the part out meanwhile.
+                (batch.hold, batch.hasMore) = (nil, true)
+                add(batch)
+            } else if commit != nil, room.route(of: shard).leased != nil {
+                add(batch)
+            } else {
+                parts[index].state = .idle
+                needsRound = true
+            }
+        }
+    }
+
+    private func fail(_ index: Int, now: MonotonicTime) {
+        (parts[index].state, parts[index].isHeard) = (.idle, true)
+        if parts[index].failingSince == nil { parts[index].failingSince = now }
+    }
+
+    // MARK: Other nodes' shards
+
+    private func parts(askedBy request: Int) -> [Int] {
+        parts.indices.filter { if case .asked(request, _) = parts[$0].state { true } else { false } }
+    }
+
+    private func askOtherNodes(onlyUnbegun: Bool, now: MonotonicTime) {
+        guard !isRelayed, room.interests.hasRoomForChanges else { return }
+        var groups: [String: [Int]] = [:]
+        for (index, part) in parts.enumerated() where part.state == .idle {
+            guard part.position.isFromNow || !onlyUnbegun, part.failingSince == nil || now >= retryAt else { continue }
+            if case .node(let name) = source(of: part) { groups[name, default: []].append(index) }
+        }
+        for (name, indices) in groups.sorted(by: { $0.key < $1.key }) {
+            lastRequest += 1
+            for index in indices { parts[index].state = .asked(request: lastRequest, node: name) }
+            // The first request only shows that the node answers. The later ones wait no longer than the watcher has
+            // lived, so a caller that changes its node all the time leaves few of them behind.
+            let isProbe = indices.contains { !parts[$0].isHeard || parts[$0].failingSince != nil }
+            let age = max(node.times.heartbeat, now.milliseconds(since: beganAt))
+            let wait = isProbe ? 1 : min(age, Self.longestRelayedWait)
+            let request = WatchRequest(
+                key: interest.key,
+                isPrefix: interest.isPrefix,
+                cursor: cursor(of: indices, isRelayed: true),
+                waitMilliseconds: Int(wait)
+            )
+            node.environment.send(request, to: name, timeoutMilliseconds: UInt32(wait + node.times.bulk)) {
+                [mailbox = room.mailbox, number, lastRequest] in
+                mailbox.post(.relayed(waiter: number, request: lastRequest, $0))
+            }
+        }
+    }
+
+    /// Takes another node's answer.
+    func take(_ result: Result<WatchResponse, RPCError>, of request: Int, now: MonotonicTime) {
+        let indices = parts(askedBy: request)
+        if indices.isEmpty { return }
+        if poll != nil { notice() }
+        let response = try? result.get()
+        if response?.beginAgain == true { return isLost = true }
+        guard let response, let cursor = WatchCursor(response.cursor, check: check, shards: interest.shards),
+            cursor.shards.map(\.number) == indices.map({ parts[$0].shard })
+        else {
+            for index in indices { fail(index, now: now) }
+            return retryAt = now + node.times.heartbeat / 2
+        }
+        guard response.changes.isEmpty || room.interests.hasRoomForChanges else {
+            for index in indices { parts[index].state = .idle }
+            return
+        }
+        let positions = zip(indices, cursor.shards).map { (part: $0, position: $1.position) }
+        add(Batch(changes: response.changes, positions: positions, bytes: response.changes.reduce(0) { $0 + $1.bytes }))
+    }
+}

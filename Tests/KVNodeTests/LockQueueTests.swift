@@ -1,0 +1,127 @@
+import KVCore
+import KVWire
+import Testing
+
+@testable import KVNode
+
+@Suite struct LockQueueTests {
+    private let replicas = Replicas()
+    private var n1: Server { replicas.n1 }
+
+    private func request(_ owner: UInt8, ttl: Int64 = 60_000, wait: Int = 5000, ticket: UInt64 = 0) -> LockRequest {
+        LockRequest(
+            key: [1],
+            owner: [owner],
+            ttlMilliseconds: ttl,
+            view: replicas.view,
+            call: replicas.call(),
+            waitMilliseconds: wait,
+            ticket: ticket
+        )
+    }
+
+    private func send(_ request: LockRequest, to server: Server? = nil) -> Pending<MutationResponse> {
+        defer { replicas.settle() }
+        return (server ?? n1).submit(request)
+    }
+
+    private func release() {
+        _ = n1.submit(DeleteRequest(key: [1]))
+        replicas.settle()
+    }
+
+    private var owner: UInt8? { n1.record([1])?.value?.first }
+
+    @Test func waitersGetTheLockByTheirTicketsWithoutEntries() throws {
+        var token = try #require(send(request(1)).response).version
+        let last = n1.last
+        let (second, third, early) = (send(request(2)), send(request(3)), send(request(4, ticket: 1)))
+        #expect(n1.last == last)
+        for (name, waiter) in [(4, early), (2, second), (3, third)] as [(UInt8, Pending<MutationResponse>)] {
+            #expect(waiter.isWaiting)
+            release()
+            let response = try #require(waiter.response)
+            #expect(owner == name && !response.isConditionFailed && response.version > token)
+            token = response.version
+        }
+        #expect(n1.handler.room?.count == 0)
+    }
+
+    @Test func theOwnerNeedsNoTurn() {
+        _ = (send(request(1)), send(request(2)))
+        #expect(send(request(1)).response?.isConditionFailed == false)
+    }
+
+    @Test func aNewcomerDoesNotPassAWaiter() {
+        _ = (send(request(1)), send(request(2)))
+        let together = Server.frame(.delete, 900, DeleteRequest(key: [1]).encoded())
+            + Server.frame(.lock, 901, request(3, wait: 0).encoded())
+        n1.run(together)
+        replicas.settle()
+        #expect(owner == 2 && Pending<MutationResponse>(server: n1, requestID: 901).response?.isConditionFailed == true)
+    }
+
+    @Test func anExpiredLockGoesToTheFirstWaiterWithoutASweep() {
+        _ = send(request(1, ttl: 300))
+        let waiter = send(request(2))
+        replicas.pass(milliseconds: 300)
+        replicas.settle()
+        #expect(waiter.response?.isConditionFailed == false && owner == 2)
+    }
+
+    @Test func aWaitEndsWithTheOwnerAndATicket() throws {
+        _ = send(request(1))
+        let (first, second) = (send(request(2, wait: 100)), send(request(3)))
+        replicas.pass(milliseconds: 100)
+        replicas.settle()
+        let response = try #require(first.response)
+        #expect(response.isConditionFailed && response.value == [1] && response.ttlMillisecondsRemaining > 50_000)
+        let again = send(request(2, ticket: response.ticket))
+        release()
+        #expect(again.response?.isConditionFailed == false && second.isWaiting)
+    }
+
+    @Test func aRepeatedCallKeepsItsPlaceAndItsResult() throws {
+        _ = send(request(1))
+        let call = request(2)
+        let (copy, _, repeated) = (send(call), send(request(3)), send(call))
+        #expect(copy.error?.reason == .indeterminate)
+        release()
+        let response = try #require(repeated.response)
+        release()
+        #expect(send(call).response == response && owner == 3)
+    }
+
+    @Test func aWaiterThatHasLeftGetsNothing() {
+        _ = send(request(1))
+        let (left, next) = (send(request(2)), send(request(3)))
+        n1.handler.cancel(left.requestID, of: 1)
+        release()
+        #expect(left.error?.code == .cancelled && next.response?.isConditionFailed == false && owner == 3)
+    }
+
+    @Test func aFormerPrimarySendsItsWaitersOn() {
+        _ = send(request(1))
+        let waiter = send(request(2))
+        replicas.publish([replicas.n2, n1, replicas.n3])
+        replicas.pass(milliseconds: 100)
+        #expect(waiter.error?.reason == .wrongView && waiter.error?.view?.members.first?.node == "n2")
+    }
+
+    @Test func anotherNodeWaitsForItsCaller() {
+        _ = send(request(1))
+        let waiter = send(LockRequest(key: [1], owner: [2], ttlMilliseconds: 9000, waitMilliseconds: 5000), to: replicas.n2)
+        #expect(waiter.isWaiting)
+        release()
+        #expect(waiter.response?.isConditionFailed == false && owner == 2)
+    }
+
+    @Test func anotherNodeReleasesALockThatItsCallerNeverHearsOf() {
+        _ = send(request(1))
+        let waiter = send(LockRequest(key: [1], owner: [2], ttlMilliseconds: 9000, waitMilliseconds: 5000), to: replicas.n2)
+        replicas.n2.handler.cancel(waiter.requestID, of: 1)
+        replicas.settle()
+        release()
+        #expect(waiter.error != nil && owner == nil)
+    }
+}

@@ -1,0 +1,77 @@
+import KVCore
+import KVWire
+import Testing
+
+@testable import KVNode
+
+@Suite struct ScanTests {
+    private func pages(_ request: ScanRequest, at server: Server) throws -> [ScanResponse] {
+        var (request, pages) = (request, [ScanResponse]())
+        repeat {
+            pages.append(try server.call(request))
+            request.pageToken = pages.last!.nextPageToken
+        } while !request.pageToken.isEmpty
+        return pages
+    }
+
+    @Test(arguments: [0, 1, 300]) func pagesHaveEachValueOfThePrefixOnce(pageBytes: Int) throws {
+        let server = Server()
+        let keys = (0..<200).map { Array("user/\($0)".utf8) }
+        for key in keys + [Array("other".utf8), Array("use".utf8)] {
+            _ = try server.call(SetRequest(key: key, value: key))
+        }
+        _ = try server.call(DeleteRequest(key: keys[0]))
+        _ = try server.call(SetRequest(key: keys[1], value: [1], ttlMilliseconds: 5))
+        server.now += 5
+        let pages = try pages(ScanRequest(prefix: Array("user/".utf8), maxPageBytes: pageBytes), at: server)
+        let items = pages.flatMap(\.items)
+        #expect(items.count == 198 && Set(items.map(\.key)) == Set(keys[2...]))
+        #expect(items.allSatisfy { $0.value == $0.key && $0.valueBytes == $0.key.count && !$0.version.isNone })
+        #expect(pageBytes == 0 ? pages.count == 1 : pages.count > 5)
+    }
+
+    @Test func theLargestValuesFitIntoAnswers() throws {
+        let server = Server(shardCount: 1)
+        for number in 0..<6 as Range<UInt8> {
+            let value = [UInt8](repeating: number, count: number < 3 ? 1 << 20 : 100_000)
+            _ = try server.call(SetRequest(key: [number], value: value))
+        }
+        let whole = try pages(ScanRequest(maxPageBytes: 4 << 20), at: server)
+        #expect(whole.flatMap(\.items).count == 6)
+        #expect(whole.allSatisfy { $0.encoded().count <= server.limits.maxPayloadBytes })
+        let sizes = try pages(ScanRequest(keysOnly: true), at: server).flatMap(\.items)
+        #expect(sizes.allSatisfy { $0.value.isEmpty } && sizes.reduce(0) { $0 + $1.valueBytes } == 3 << 20 + 300_000)
+    }
+
+    @Test func aPageWaitsForItsCommit() {
+        let replicas = Replicas()
+        _ = replicas.n1.submit(replicas.set([1], [2]))
+        let page = replicas.n1.submit(ScanRequest())
+        #expect(page.isWaiting)
+        replicas.settle()
+        #expect(page.response?.items.map(\.value) == [[2]])
+    }
+
+    @Test func anyNodeContinuesAScanAndANewPrimaryBeginsTheShardAgain() throws {
+        let replicas = Replicas()
+        for number in 1...9 as ClosedRange<UInt8> { replicas.store([number], [number]) }
+        var request = ScanRequest(maxPageBytes: 1)
+        func page(at server: Server) throws -> [[UInt8]] {
+            let page = server.submit(request)
+            replicas.settle()
+            request.pageToken = try #require(page.response).nextPageToken
+            return page.response!.items.map(\.key)
+        }
+        #expect(Set(try replicas.all.flatMap(page)).count == 3)
+        replicas.publish([replicas.n2, replicas.n3])
+        replicas.settle()
+        var rest: [[UInt8]] = []
+        repeat { rest += try page(at: replicas.n3) } while !request.pageToken.isEmpty
+        #expect(Set(rest).count == 9)
+    }
+
+    @Test func aWrongTokenIsRefused() {
+        #expect(Server().submit(ScanRequest(pageToken: [1, 2, 3])).error?.code == .invalidArgument)
+        #expect(Server().submit(ScanRequest(pageToken: ScanToken(shard: 5).bytes)).error?.code == .invalidArgument)
+    }
+}

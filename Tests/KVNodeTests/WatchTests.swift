@@ -1,0 +1,213 @@
+import KVCore
+import KVWire
+import Synchronization
+import Testing
+
+@testable import KVNode
+
+/// A caller that sends its cursor back.
+private final class Watch {
+    var request: WatchRequest
+    private(set) var pending: Pending<WatchResponse>
+
+    init(_ request: WatchRequest, at server: Server) {
+        self.request = request
+        pending = server.submit(request)
+    }
+
+    convenience init(_ key: String, isPrefix: Bool = true, withExisting: Bool = false, at server: Server) {
+        self.init(WatchRequest(key: Array(key.utf8), isPrefix: isPrefix, withExisting: withExisting), at: server)
+    }
+
+    /// Takes the answer, and asks again. Returns "key=value" for each change, and only the key for a delete.
+    @discardableResult
+    func next(at server: Server? = nil) throws -> [String] {
+        let response = try #require(pending.response)
+        try #require(!response.beginAgain)
+        request.cursor = response.cursor
+        pending = (server ?? pending.server).submit(request)
+        return response.changes.map { String(decoding: $0.key + ($0.deleted ? [] : [61] + $0.value), as: UTF8.self) }
+    }
+
+    /// All changes until it has to wait.
+    func drain() throws -> [String] {
+        var changes: [String] = []
+        while !pending.isWaiting { changes += try next() }
+        return changes
+    }
+}
+
+extension Server {
+    fileprivate func set(_ key: String, _ value: String, ttl: Int64 = 0) {
+        _ = submit(SetRequest(key: Array(key.utf8), value: Array(value.utf8), ttlMilliseconds: ttl))
+    }
+
+    fileprivate func delete(_ key: String) { _ = submit(DeleteRequest(key: Array(key.utf8))) }
+}
+
+@Suite struct WatchTests {
+    @Test(arguments: [false, true]) func writesAndDeletesWakeAWatcher(isPrefix: Bool) throws {
+        let server = Server()
+        server.set("key", "before")
+        let watch = Watch(isPrefix ? "ke" : "key", isPrefix: isPrefix, at: server)
+        #expect(try watch.drain() == [])
+        server.set("other", "1")
+        server.set("k", "1")
+        #expect(watch.pending.isWaiting)
+        server.set("key", "1")
+        #expect(try watch.drain() == ["key=1"])
+        server.delete("key")
+        #expect(try watch.drain() == ["key"])
+        server.now += 20_000
+        #expect(try watch.next() == [])
+    }
+
+    @Test func aWatcherOfOneKeyNeedsNoSweepToSeeItExpire() throws {
+        let replicas = Replicas()
+        replicas.store(Array("key".utf8), [49], ttl: 500)
+        let watch = Watch("key", isPrefix: false, withExisting: true, at: replicas.n2)
+        #expect(try watch.drain() == ["key=1"])
+        replicas.pass(milliseconds: 500)
+        replicas.settle()
+        #expect(try watch.drain() == ["key"])
+    }
+
+    @Test func existingValuesComeOnceWhileWritesGoOn() throws {
+        let server = Server(shardCount: 2)
+        let filler = String(repeating: "x", count: 20_000)
+        for number in 0..<100 { server.set("k\(number)", filler) }
+        server.delete("k0")
+        let watch = Watch("k", withExisting: true, at: server)
+        var changes = try watch.next()
+        #expect(changes.count < 50)
+        for number in 1..<100 { server.set("k\(number)", "new") }
+        changes += try watch.drain()
+        #expect(Set(changes).count == changes.count && !changes.contains("k0"))
+        for number in 1..<100 { #expect(changes.last { $0.hasPrefix("k\(number)=") } == "k\(number)=new") }
+    }
+
+    /// The journal is too short for the first, and the pass over the table has the tombstones.
+    @Test(arguments: [3000, 700]) func aSlowWatcherArrivesAtTheNewestState(count: Int) throws {
+        let server = Server(shardCount: 1)
+        server.set("k0", "old")
+        let watch = Watch("k", at: server)
+        server.delete("k0")
+        for number in 1..<count { server.set("k\(number)", "1") }
+        #expect(try watch.drain().sorted() == (["k0"] + (1..<count).map { "k\($0)=1" }).sorted())
+    }
+
+    @Test func aWatchBeginsAfterAVersion() throws {
+        let server = Server()
+        let first = try server.call(SetRequest(key: [107], value: [49], withVersion: true)).version
+        #expect(try Watch(WatchRequest(key: [107], after: first), at: server).drain() == [])
+        server.set("k", "2")
+        #expect(try Watch(WatchRequest(key: [107], after: first), at: server).drain() == ["k=2"])
+    }
+
+    @Test(arguments: [false, true]) func onlyCommittedChangesAreReported(isPrefix: Bool) throws {
+        let replicas = Replicas()
+        let watches = replicas.all.map { Watch("k", isPrefix: isPrefix, at: $0) }
+        for watch in watches { try watch.next() }
+        replicas.n1.set("k", "1")
+        replicas.settle([replicas.n1, replicas.n2])
+        #expect(watches.allSatisfy { $0.pending.isWaiting })
+        replicas.settle()
+        for watch in watches { #expect(try watch.drain() == ["k=1"]) }
+    }
+
+    /// The cursor must not pass the committed write that the other one hides.
+    @Test(arguments: [false, true]) func aWriteThatIsNeverCommittedHidesNothing(isPrefix: Bool) throws {
+        let replicas = Replicas()
+        let watch = Watch("k", isPrefix: isPrefix, at: replicas.n1)
+        replicas.store([107], [49])
+        replicas.n1.set("k", "2")
+        try watch.next()
+        replicas.pass(milliseconds: 20_000)
+        replicas.publish([replicas.n2, replicas.n3])
+        replicas.settle([replicas.n2, replicas.n3])
+        #expect(try watch.next(at: replicas.n2) == [])
+        #expect(try watch.drain() == ["k=1"])
+    }
+
+    @Test(arguments: [false, true]) func aCursorBelowTheHorizonBeginsAgain(isPrefix: Bool) throws {
+        let server = Server(shardCount: 1)
+        server.set("k", "1")
+        let watch = Watch("k", isPrefix: isPrefix, at: server)
+        watch.request.cursor = try #require(watch.pending.response).cursor
+        server.delete("k")
+        server.maintain(milliseconds: 120_000)
+        #expect(try server.call(watch.request).beginAgain)
+        #expect(server.node.table.settings.interests.bytes.load(ordering: .relaxed) < 1000)
+    }
+
+    @Test(arguments: [false, true]) func aCursorFromBeforeALossBeginsAgain(isPrefix: Bool) throws {
+        let replicas = Replicas(members: 1)
+        let watch = Watch("k", isPrefix: isPrefix, at: replicas.n1)
+        try watch.next()
+        replicas.publish([replicas.n1]) { $0.streamStart = 3 }
+        replicas.pass(milliseconds: 100)
+        #expect(watch.pending.response?.beginAgain == true)
+    }
+
+    @Test func aNodeWithoutALeaseAsksThePrimary() throws {
+        let replicas = Replicas(shardCount: 4)
+        for shard in 2...4 { replicas.n2.setLease(false, of: shard) }
+        let watch = Watch("k", at: replicas.n2)
+        replicas.settle()
+        try watch.next()
+        #expect(replicas.n2.world.takeSent().map(\.method) == [.watch])
+        // That request is lost, and its node hangs. The shard that has a lease goes on.
+        let (near, far) = (replicas.n1.key(shard: 1), replicas.n1.key(shard: 3))
+        replicas.store(far, [49])
+        replicas.store(near, [49])
+        #expect(try watch.drain() == [String(decoding: near + [61, 49], as: UTF8.self)])
+        replicas.publish([replicas.n3, replicas.n2])
+        for shard in 2...4 { replicas.n2.setLease(false, of: shard) }
+        replicas.pass(milliseconds: 100)
+        replicas.settle([replicas.n2, replicas.n3])
+        #expect(try watch.drain() == [String(decoding: far + [61, 49], as: UTF8.self)])
+    }
+
+    @Test func aNodeThatIsCutOffSendsItsWatchersAway() throws {
+        let replicas = Replicas()
+        let watch = Watch("k", at: replicas.n1)
+        try watch.next()
+        replicas.n1.setLease(false)
+        replicas.pass(milliseconds: 100)
+        #expect(watch.pending.isWaiting)
+        replicas.pass(milliseconds: 3000)
+        #expect(watch.pending.error?.reason == .notReady)
+    }
+
+    @Test func aWaitEndsWithItsCallerAndWithADrain() throws {
+        let server = Server()
+        let watches = (0..<3).map { _ in Watch("k", at: server) }
+        for watch in watches { try watch.next() }
+        server.handler.cancel(watches[0].pending.requestID, of: 1)
+        #expect(watches[0].pending.error?.code == .cancelled && watches[1].pending.isWaiting)
+        server.handler.beginDraining()
+        #expect(watches[1].pending.response?.cursor.isEmpty == false && server.handler.room?.count == 0)
+    }
+
+    @Test func theMemoryOfWatchersIsBounded() {
+        let server = Server(shardCount: 64, memoryLimitBytes: 32 << 20)
+        let interests = server.node.table.settings.interests
+        interests.bytes.add(interests.limitBytes / 2 - 100_000, ordering: .relaxed)
+        let refused = (0..<30).map { Watch("k\($0)", at: server) }.count { $0.pending.error?.reason == .overloaded }
+        #expect(refused > 0 && refused < 30)
+        server.maintain(milliseconds: 40_000)
+        server.run()
+        #expect(interests.bytes.load(ordering: .relaxed) == interests.limitBytes / 2 - 100_000)
+    }
+
+    @Test func wrongRequestsAreRefused() throws {
+        let server = Server()
+        let (cursor, version) = (try server.call(WatchRequest(key: [1])).cursor, Version(rawValue: 1))
+        let requests = [
+            WatchRequest(), WatchRequest(key: [2], cursor: cursor), WatchRequest(key: [1], cursor: cursor.dropLast()),
+            WatchRequest(key: [1], isPrefix: true, after: version),
+            WatchRequest(key: [1], after: version, withExisting: true),
+        ]
+        for request in requests { #expect(server.submit(request).error?.code == .invalidArgument) }
+    }
+}
