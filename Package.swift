@@ -347,7 +347,7 @@ let package = Package(
         .testTarget(
             name: "IntegrationTests",
             dependencies: [
-                "ChildProcess", "KVCore", "KVWire", "ShardKV", "ShardKVCommand",
+                "ChildProcess", "KVCore", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVTesting",
                 "TestCertificates",
             ],
             swiftSettings: settings

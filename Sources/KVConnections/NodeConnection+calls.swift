@@ -108,6 +108,18 @@ extension NodeConnection {
         }
     }
 
+    /// Makes new requests wait for `resumeFlushes`.
+    /// - Returns: false = a flush is scheduled already, and `resumeFlushes` must not follow.
+    func pauseFlushes() -> Bool { state.withLock { !exchange(&$0.isFlushScheduled, with: true) } }
+
+    func resumeFlushes() {
+        let mustFlush = state.withLock { state in
+            state.isFlushScheduled = false
+            return state.scheduleFlush()
+        }
+        if mustFlush { eventLoop.execute { self.flush() } }
+    }
+
     /// Returns `reply` once HELLO is in; at once if it is.
     func waitForHello(deadline: Int64) async -> Outcome {
         await suspend { waitForHello(deadline: deadline, .task($0)) }

@@ -119,6 +119,13 @@ package final class NodeConnections: RequestSender {
         }
     }
 
+    /// Runs `body`, and then writes the requests that it has started: once for each connection.
+    package func writingOnce(_ body: () -> Void) {
+        let paused = state.withLock { Array($0.alive.values) }.filter { $0.pauseFlushes() }
+        body()
+        for connection in paused { connection.resumeFlushes() }
+    }
+
     /// Returns once the node's HELLO is in.
     package func connect(to node: String, timeoutMilliseconds: UInt32) async throws(RPCError) {
         let deadline = NodeConnection.now + Int64(timeoutMilliseconds)

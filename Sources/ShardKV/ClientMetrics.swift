@@ -84,6 +84,12 @@ final class ClientMetrics: ClientObserver {
         case .set: "set"
         case .replicateSet: "replicate_set"
         case .delete: "delete"
+        case .increment: "increment"
+        case .touch: "touch"
+        case .transact: "transact"
+        case .lock: "lock"
+        case .scan: "scan"
+        case .watch: "watch"
         default: "other"
         }
     }

@@ -1,6 +1,7 @@
 extension KeyValueStore {
     /// The value of a key; nil if it has none, or its time to live is over.
-    /// - Parameters: see `ReadOptions`.
+    ///
+    /// ``ReadOptions`` explains the options.
     /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise an error of a read, see `ShardKVError`.
     public func get(
         _ key: some ByteRepresentable,
@@ -22,9 +23,7 @@ extension KeyValueStore {
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Value? {
         let options = ReadOptions(staleAllowed: staleAllowed, isHedged: isHedged, timeout: timeout)
-        guard let bytes = try await get(key.bytes, options: options) else { return nil }
-        if let value = Value(bytes: bytes) { return value }
-        throw ShardKVError(.failedPrecondition, "the value is not a \(type): \(bytes.count) bytes")
+        return try Value.decode(await get(key.bytes, options: options))
     }
 
     /// The value of a key with its version and the rest of its time to live; nil if it has none.
@@ -38,31 +37,13 @@ extension KeyValueStore {
         let options = ReadOptions(staleAllowed: staleAllowed, isHedged: isHedged, timeout: timeout)
         return try await getEntry(key.bytes, options: options)
     }
+}
 
-    /// Stores a value, in place of the one before and its time to live. `set(_:_:options:)` also returns its version.
-    /// - Parameters:
-    ///   - ttl: how long the value lives, above zero; nil = for ever.
-    ///   - timeout: of the whole call; nil = as the store is configured.
-    /// - Throws: INVALID_ARGUMENT for an empty key, a TTL that is not above zero, or a key or value that is too large;
-    ///   otherwise an error of a write, see `ShardKVError`.
-    public func set(
-        _ key: some ByteRepresentable,
-        _ value: some ByteRepresentable,
-        ttl: Duration? = nil,
-        timeout: Duration? = nil
-    ) async throws(ShardKVError) {
-        try await set(key.bytes, value.bytes, ttl: ttl, timeout: timeout)
-    }
-
-    /// Stores a value by calling `set(_:_:options:)`.
-    /// - Throws: as `set(_:_:options:)`.
-    public func set(_ key: [UInt8], _ value: [UInt8], ttl: Duration?, timeout: Duration?) async throws(ShardKVError) {
-        _ = try await set(key, value, options: WriteOptions(ttl: ttl, timeout: timeout))
-    }
-
-    /// Removes a key; it need not be there.
-    /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise an error of a write, see `ShardKVError`.
-    public func delete(_ key: some ByteRepresentable, timeout: Duration? = nil) async throws(ShardKVError) {
-        try await delete(key.bytes, options: WriteOptions(timeout: timeout))
+extension ByteRepresentable {
+    /// - Throws: FAILED_PRECONDITION if the bytes stand for no value of this type.
+    static func decode(_ bytes: [UInt8]?) throws(ShardKVError) -> Self? {
+        guard let bytes else { return nil }
+        if let value = Self(bytes: bytes) { return value }
+        throw ShardKVError(.failedPrecondition, "the value is not a \(Self.self): \(bytes.count) bytes")
     }
 }

@@ -1,5 +1,4 @@
-/// Calls with many keys. Each key is a call of its own, with its own outcome, at its place; all that go to one node
-/// leave together.
+/// Calls with many keys. Each key is a call of its own, with its own outcome, at its place. They are no transaction.
 extension KeyValueStore {
     /// The values of many keys; see `get`.
     public func getMany(
@@ -9,25 +8,42 @@ extension KeyValueStore {
         timeout: Duration? = nil
     ) async -> [Result<[UInt8]?, ShardKVError>] {
         let options = ReadOptions(staleAllowed: staleAllowed, isHedged: isHedged, timeout: timeout)
-        return await many(keys) { key throws(ShardKVError) in try await self.get(key.bytes, options: options) }
+        return await getMany(keys.map(\.bytes), options: options)
     }
 
     /// Stores many values; see `set`. Of two for one key either may be the last.
     public func setMany(
         _ items: [ShardKVClient.Item],
+        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async -> [Result<Void, ShardKVError>] {
-        await many(items) { item throws(ShardKVError) in
-            try await self.set(item.key, item.value, ttl: item.ttl, timeout: timeout)
-        }
+        let operations = items.map { KeyOperation.plainSet($0.key, $0.value, ttl: $0.ttl) }
+        let results = await performMany(operations, options: CallOptions(durability: durability, timeout: timeout))
+        return results.map { $0.map { _ in } }
     }
 
-    /// Removes many keys; see `delete`.
+    /// Removes many keys.
+    /// - Returns: for each key, whether it had a value.
     public func deleteMany(
         _ keys: [some ByteRepresentable],
+        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
-    ) async -> [Result<Void, ShardKVError>] {
-        await many(keys) { key throws(ShardKVError) in try await self.delete(key, timeout: timeout) }
+    ) async -> [Result<Bool, ShardKVError>] {
+        let options = CallOptions(durability: durability, timeout: timeout)
+        return await performMany(keys.map { .delete($0) }, options: options).map { $0.map(\.wasFound) }
+    }
+
+    /// Calls `get` for each key, concurrently.
+    public func getMany(_ keys: [[UInt8]], options: ReadOptions) async -> [Result<[UInt8]?, ShardKVError>] {
+        await many(keys) { key throws(ShardKVError) in try await self.get(key, options: options) }
+    }
+
+    /// Calls `perform` for each operation, concurrently.
+    public func performMany(
+        _ operations: [KeyOperation],
+        options: CallOptions
+    ) async -> [Result<KeyOperation.Outcome, ShardKVError>] {
+        await many(operations) { operation throws(ShardKVError) in try await self.perform(operation, options: options) }
     }
 
     private func many<Element: Sendable, Output: Sendable>(

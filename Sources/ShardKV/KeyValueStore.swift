@@ -1,105 +1,46 @@
-/// What a program needs of a ShardKV cluster. `ShardKVClient` is one; in tests `InMemoryStore` of the product
+/// What a program needs of a ShardKV cluster. ``ShardKVClient`` is one; in tests `InMemoryStore` of the product
 /// `ShardKVTesting` takes its place.
 ///
-/// The other calls (`setIfAbsent`, `increment`, those with text and with many keys) are made of these five, for every
-/// store.
+/// Programs call `get`, `set`, `increment`, `transact`, `scan`, `watch`, `withLock` and their like. Those are made of
+/// the requirements below, for every store. Each requirement may also throw an error of a read or of a write, see
+/// ``ShardKVError``.
 public protocol KeyValueStore: Sendable {
     /// The value of a key; nil if it has none, or its time to live is over.
-    /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise an error of a read, see `ShardKVError`.
+    /// - Throws: INVALID_ARGUMENT for an empty or too large key.
     func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]?
 
     /// The value of a key with its version and the rest of its time to live; nil if it has none.
-    /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise an error of a read, see `ShardKVError`.
+    /// - Throws: INVALID_ARGUMENT for an empty or too large key.
     func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry?
 
-    /// Stores a value, in place of the one before and its time to live.
-    /// - Returns: the new entry's version; nil = the condition did not hold, and nothing has changed.
-    /// - Throws: INVALID_ARGUMENT for an empty key, a TTL that is not above zero, or a key or value that is too large;
-    ///   otherwise an error of a write, see `ShardKVError`.
-    func set(_ key: [UInt8], _ value: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Entry.Version?
+    /// Writes one key.
+    /// - Throws: INVALID_ARGUMENT for an empty key, a TTL that is not above zero, a key or value that is too large, or
+    ///   the action `get`. An increment throws FAILED_PRECONDITION if the value is not a whole number, and OUT_OF_RANGE
+    ///   if the sum is beyond 64 bits.
+    func perform(_ operation: KeyOperation, options: CallOptions) async throws(ShardKVError) -> KeyOperation.Outcome
 
-    /// Stores a value without a condition, and asks for no version. Only such a Set can be replicated by the client.
-    /// The default calls `set(_:_:options:)`.
-    /// - Throws: as `set(_:_:options:)`.
-    func set(_ key: [UInt8], _ value: [UInt8], ttl: Duration?, timeout: Duration?) async throws(ShardKVError)
+    /// Runs a transaction.
+    /// - Throws: INVALID_ARGUMENT for keys of different shards, for no key, or for a list of more than 128 items;
+    ///   otherwise as `perform`.
+    func commit(_ transaction: Transaction, options: CallOptions) async throws(ShardKVError) -> Transaction.Outcome
 
-    /// Removes a key; it need not be there.
-    /// - Returns: whether the condition held. If not, nothing has changed.
-    /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise an error of a write, see `ShardKVError`.
-    @discardableResult
-    func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool
-}
+    /// Asks for a lock once. The timeout counts from the end of the claim's wait.
+    /// - Throws: INVALID_ARGUMENT for an empty key or owner, or a TTL that is not above zero.
+    func claim(_ claim: LockClaim, options: CallOptions) async throws(ShardKVError) -> LockClaim.Outcome
 
-/// How a key is read.
-public struct ReadOptions: Hashable, Sendable {
-    /// Accepts the first replica's own record, which may be out of date. Use it when no replica can give a current one.
-    public var staleAllowed: Bool
-    /// Ask a second replica while the first takes unusually long; nil = as the store is configured.
-    public var isHedged: Bool?
-    /// The timeout of the whole call. Nil = as the store is configured.
-    public var timeout: Duration?
+    /// Reads one page of a scan.
+    /// - Throws: INVALID_ARGUMENT for a position that this store has not made.
+    func page(of scan: Scan.Position, timeout: Duration?) async throws(ShardKVError) -> Scan.Page
 
-    /// The defaults, but for what is given.
-    public init(staleAllowed: Bool = false, isHedged: Bool? = nil, timeout: Duration? = nil) {
-        self.staleAllowed = staleAllowed
-        self.isHedged = isHedged
-        self.timeout = timeout
-    }
-}
+    /// Waits for the next changes of a watch. It may return none. With an empty cursor it does not wait.
+    /// - Throws: INVALID_ARGUMENT for an empty key, or a position that this store has not made.
+    func changes(of watch: Watch.Position) async throws(ShardKVError) -> Watch.Batch
 
-/// How a key is written.
-public struct WriteOptions: Hashable, Sendable {
-    /// What has to be in place for a write to happen.
-    public enum Condition: Hashable, Sendable {
-        /// Anything.
-        case none
-        /// No value.
-        case absent
-        /// The value of this version. The version 0 is INVALID_ARGUMENT.
-        case version(Entry.Version)
-    }
+    /// The values of many keys, each with its own outcome. The default calls `get` for each.
+    func getMany(_ keys: [[UInt8]], options: ReadOptions) async -> [Result<[UInt8]?, ShardKVError>]
 
-    /// The least that a write needs of the disks. At each level it returns when all replicas have it.
-    public enum Durability: String, CaseIterable, Sendable {
-        /// It needs no disk, and waits for none.
-        case memory
-        /// It is on the disks within a second. It fails with FAILED_PRECONDITION if a replica has no data directory.
-        case logged
-        /// It returns when it is on the disks. It fails if a replica has no disk, or one that fails.
-        case durable
-    }
-
-    /// How long the value lives, in whole milliseconds (a part of one counts as one), above zero; nil = for ever.
-    public var ttl: Duration?
-    /// What has to be in place.
-    public var condition: Condition
-    /// What it needs of the disks; nil = as the store is configured.
-    public var durability: Durability?
-    /// The timeout of the whole call. Nil = as the store is configured.
-    public var timeout: Duration?
-    /// How much of `ttl` has passed already, where it is the rest of an entry's.
-    package var ttlPassed = Duration.zero
-
-    /// The defaults, but for what is given.
-    public init(
-        ttl: Duration? = nil,
-        if condition: Condition = .none,
-        durability: Durability? = nil,
-        timeout: Duration? = nil
-    ) {
-        self.ttl = ttl
-        self.condition = condition
-        self.durability = durability
-        self.timeout = timeout
-    }
-}
-
-extension WriteOptions {
-    /// On the wire a TTL of 0 means "never expires", and the version 0 "no condition".
-    package func check() throws(ShardKVError) {
-        if let ttl, ttl <= .zero {
-            throw ShardKVError(.invalidArgument, "the TTL must be above 0, not \(ttl); without one a value stays")
-        }
-        if condition == .version(0) { throw ShardKVError(.invalidArgument, "no value has the version 0") }
-    }
+    /// Writes many keys, each with its own outcome. The default calls `perform` for each.
+    func performMany(_ operations: [KeyOperation], options: CallOptions) async -> [Result<
+        KeyOperation.Outcome, ShardKVError
+    >]
 }

@@ -1,4 +1,3 @@
-internal import KVCore
 internal import KVWire
 
 /// The same calls by way of one node: no routing, no other node, no retry. To look into a cluster.
@@ -11,37 +10,52 @@ public struct ReplicaClient: KeyValueStore {
     public let node: String
 
     /// See `KeyValueStore`.
-    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]? {
         try await getEntry(key, options: options)?.value
     }
 
     /// See `KeyValueStore`.
-    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry? {
-        let request = GetRequest(key: key, withMetadata: true, staleAllowed: options.staleAllowed)
-        return Entry(try await client.send(request, to: node, timeout: options.timeout))
+        Entry(try await client.send(GetRequest(key, options, withMetadata: true), to: node, timeout: options.timeout))
     }
 
     /// See `KeyValueStore`.
-    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
-    public func set(
-        _ key: [UInt8],
-        _ value: [UInt8],
-        options: WriteOptions
-    ) async throws(ShardKVError) -> Entry.Version? {
-        var request = try SetRequest(key, value, options, client.configuration)
-        request.withVersion = true
-        let response = try await client.send(request, to: node, timeout: options.timeout)
-        return response.isConditionFailed ? nil : response.version.rawValue
+    public func perform(_ operation: KeyOperation, options: CallOptions) async throws(ShardKVError)
+        -> KeyOperation.Outcome
+    {
+        let request = try operation.mutation(client.durability(options))
+        return KeyOperation.Outcome(try await write(request, options.timeout), of: operation)
     }
 
     /// See `KeyValueStore`.
-    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
-    @discardableResult
-    public func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
-        let request = try DeleteRequest(key, options, client.configuration)
-        let response = try await client.send(request, to: node, timeout: options.timeout)
-        return !response.isConditionFailed
+    public func commit(_ transaction: Transaction, options: CallOptions) async throws(ShardKVError)
+        -> Transaction.Outcome
+    {
+        let request = try TransactRequest(transaction, client.durability(options))
+        return try Transaction.Outcome(await write(request, options.timeout), of: transaction)
+    }
+
+    /// See `KeyValueStore`.
+    public func claim(_ claim: LockClaim, options: CallOptions) async throws(ShardKVError) -> LockClaim.Outcome {
+        let timeout = claim.wait + (options.timeout ?? client.configuration.timeout)
+        return LockClaim.Outcome(try await write(LockRequest(claim, client.durability(options)), timeout))
+    }
+
+    /// See `KeyValueStore`.
+    public func page(of scan: Scan.Position, timeout: Duration?) async throws(ShardKVError) -> Scan.Page {
+        Scan.Page(try await client.send(ScanRequest(scan), to: node, timeout: timeout), of: scan)
+    }
+
+    /// See `KeyValueStore`.
+    public func changes(of watch: Watch.Position) async throws(ShardKVError) -> Watch.Batch {
+        let request = WatchRequest(watch)
+        let timeout = .milliseconds(request.waitMilliseconds) + client.configuration.timeout
+        return Watch.Batch(try await client.send(request, to: node, timeout: timeout))
+    }
+
+    private func write(_ request: some MutationRequest, _ timeout: Duration?) async throws(ShardKVError)
+        -> MutationResponse
+    {
+        try await client.send(request, to: node, timeout: timeout)
     }
 }

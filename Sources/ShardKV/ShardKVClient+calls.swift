@@ -6,6 +6,7 @@ extension ShardKVClient {
     ///
     /// One replica answers, with the newest value that was acknowledged before this call, or a newer one.
     /// - Parameters:
+    ///   - key: 1 byte to 64 KiB.
     ///   - staleAllowed: the replica's own record will do, though it may be out of date.
     ///   - isHedged: ask a second replica while the first takes unusually long; nil = the configuration's.
     ///   - timeout: of the whole call; nil = the configuration's.
@@ -23,8 +24,11 @@ extension ShardKVClient {
     ///
     /// It asks for no version, so it follows `Configuration.replicatesSets`. `set(_:_:options:)` returns the version.
     /// - Parameters:
+    ///   - key: 1 byte to 64 KiB.
+    ///   - value: 0 bytes to 64 MiB.
     ///   - ttl: how long the value lives, above zero, in whole milliseconds (a part of one counts as one); nil = for
     ///     ever.
+    ///   - durability: what the write needs of the disks; nil = the configuration's.
     ///   - timeout: of the whole call; nil = the configuration's.
     /// - Throws: INVALID_ARGUMENT for an empty key, a TTL that is not above zero, or a key or value that is too large;
     ///   otherwise an error of a write, see `ShardKVError`.
@@ -32,9 +36,12 @@ extension ShardKVClient {
         _ key: [UInt8],
         _ value: [UInt8],
         ttl: Duration? = nil,
+        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) {
-        _ = try await write(SetRequest(key, value, WriteOptions(ttl: ttl), configuration), timeout)
+        try KeyOperation.check(ttl: ttl)
+        let level = DurabilityLevel(durability ?? configuration.durability)
+        _ = try await write(SetRequest(key: key, value: value, ttlMilliseconds: ttl.onWire, durability: level), timeout)
     }
 
     /// The same calls by way of one node.

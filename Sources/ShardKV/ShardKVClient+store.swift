@@ -5,36 +5,55 @@ package import KVWire
 /// The store's calls in the cluster client's terms.
 extension ShardKVClient: KeyValueStore {
     /// See `KeyValueStore`.
-    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]? {
-        let response = try await read(GetRequest(key: key, staleAllowed: options.staleAllowed), options)
+        let response = try await read(GetRequest(key, options), options)
         return response.wasFound ? response.value : nil
     }
 
     /// See `KeyValueStore`.
-    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
     public func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry? {
-        Entry(try await read(GetRequest(key: key, withMetadata: true, staleAllowed: options.staleAllowed), options))
+        Entry(try await read(GetRequest(key, options, withMetadata: true), options))
     }
 
     /// See `KeyValueStore`.
-    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
-    public func set(
-        _ key: [UInt8],
-        _ value: [UInt8],
-        options: WriteOptions
-    ) async throws(ShardKVError) -> Entry.Version? {
-        var request = try SetRequest(key, value, options, configuration)
-        request.withVersion = true
-        let response = try await write(request, options.timeout)
-        return response.isConditionFailed ? nil : response.version.rawValue
+    public func perform(_ operation: KeyOperation, options: CallOptions) async throws(ShardKVError)
+        -> KeyOperation.Outcome
+    {
+        let request = try operation.mutation(durability(options))
+        return KeyOperation.Outcome(try await write(request, options.timeout), of: operation)
     }
 
     /// See `KeyValueStore`.
-    /// - Throws: INVALID_ARGUMENT for invalid arguments; otherwise see `ShardKVError`.
-    @discardableResult
-    public func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
-        try await !write(DeleteRequest(key, options, configuration), options.timeout).isConditionFailed
+    public func commit(_ transaction: Transaction, options: CallOptions) async throws(ShardKVError)
+        -> Transaction.Outcome
+    {
+        let request = try TransactRequest(transaction, durability(options))
+        return try Transaction.Outcome(await write(request, options.timeout), of: transaction)
+    }
+
+    /// See `KeyValueStore`.
+    public func claim(_ claim: LockClaim, options: CallOptions) async throws(ShardKVError) -> LockClaim.Outcome {
+        LockClaim.Outcome(try await write(LockRequest(claim, durability(options)), options.timeout))
+    }
+
+    /// See `KeyValueStore`.
+    public func page(of scan: Scan.Position, timeout: Duration?) async throws(ShardKVError) -> Scan.Page {
+        let milliseconds = timeout?.milliseconds ?? timeoutMilliseconds
+        do throws(CallFailure) {
+            let page = try await cluster.scan(ScanRequest(scan), shard: scan.shard, timeoutMilliseconds: milliseconds)
+            return Scan.Page(page, of: scan)
+        } catch { throw ShardKVError(error) }
+    }
+
+    /// See `KeyValueStore`.
+    public func changes(of watch: Watch.Position) async throws(ShardKVError) -> Watch.Batch {
+        do throws(CallFailure) {
+            return Watch.Batch(try await cluster.watch(WatchRequest(watch), timeoutMilliseconds: timeoutMilliseconds))
+        } catch { throw ShardKVError(error) }
+    }
+
+    func durability(_ options: CallOptions) -> DurabilityLevel {
+        DurabilityLevel(options.durability ?? configuration.durability)
     }
 
     @inline(__always)
@@ -82,61 +101,5 @@ extension ShardKVClient: KeyValueStore {
         do throws(CallFailure) {
             return try await cluster.explain(key, timeoutMilliseconds: timeout.milliseconds)
         } catch { throw ShardKVError(error) }
-    }
-}
-
-extension Entry {
-    init?(_ response: GetResponse) {
-        guard response.wasFound else { return nil }
-        let remaining = response.ttlMillisecondsRemaining
-        self.init(
-            value: response.value,
-            ttl: remaining == 0 ? nil : .milliseconds(remaining),
-            version: response.version.rawValue
-        )
-    }
-}
-
-extension SetRequest {
-    init(_ key: [UInt8], _ value: [UInt8], _ options: WriteOptions, _ configuration: ShardKVClient.Configuration)
-        throws(ShardKVError)
-    {
-        try options.check()
-        self.init(key: key, value: value, condition: WriteCondition(options.condition))
-        if var ttl = options.ttl {
-            // Rounded at random, or a busy counter would gain a part of a millisecond with each increment.
-            if options.ttlPassed > .zero { ttl -= options.ttlPassed + .microseconds(Int.random(in: 0..<1000)) }
-            ttlMilliseconds = max(1, ttl.signedMilliseconds)
-        }
-        durability = DurabilityLevel(options.durability ?? configuration.durability)
-    }
-}
-
-extension DeleteRequest {
-    init(_ key: [UInt8], _ options: WriteOptions, _ configuration: ShardKVClient.Configuration) throws(ShardKVError) {
-        try options.check()
-        self.init(key: key, condition: WriteCondition(options.condition))
-        durability = DurabilityLevel(options.durability ?? configuration.durability)
-    }
-}
-
-extension DurabilityLevel {
-    init(_ level: WriteOptions.Durability?) {
-        switch level {
-        case nil: self = .ofServer
-        case .memory: self = .memory
-        case .logged: self = .logged
-        case .durable: self = .durable
-        }
-    }
-}
-
-extension WriteCondition {
-    init?(_ condition: WriteOptions.Condition) {
-        switch condition {
-        case .none: return nil
-        case .absent: self = .absent
-        case .version(let version): self = .version(Version(rawValue: version))
-        }
     }
 }

@@ -19,7 +19,7 @@ internal import Synchronization
 /// stands for its UTF-8. Every call throws `ShardKVError`, and ends with CANCELLED when its task is cancelled.
 public final class ShardKVClient: Service, Sendable {
     package let cluster: ClusterClient<NodeConnections, SystemTime>
-    private let connections: NodeConnections
+    let connections: NodeConnections
     /// Nil = each caller reads for itself.
     let sharedReads: SharedReads?
     /// Nil = the map is not from a file.
@@ -32,6 +32,7 @@ public final class ShardKVClient: Service, Sendable {
 
     /// Reads the shard map; connects to nothing yet.
     /// - Parameters:
+    ///   - configuration: where the cluster is, and how to call it.
     ///   - eventLoopGroup: does the I/O; stays the caller's.
     ///   - logger: is told of changes to the shard map.
     /// - Throws: INVALID_ARGUMENT if the shard map, or a file for TLS, cannot be read or is not valid.

@@ -28,7 +28,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         /// An empty key, a TTL that is not above zero, a key or value beyond the server's limits, or an invalid shard
         /// map.
         public static let invalidArgument = Code(status: .invalidArgument)
-        /// No answer within the timeout.
+        /// No answer within the timeout, or another owner kept a lock for the whole wait.
         public static let deadlineExceeded = Code(status: .deadlineExceeded)
         /// The node does not host the key's shard. A missing key is no error.
         public static let notFound = Code(status: .notFound)
@@ -40,7 +40,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         public static let resourceExhausted = Code(status: .resourceExhausted)
         /// The value is not what the call needs, such as a number, or the server is not in the right state.
         public static let failedPrecondition = Code(status: .failedPrecondition)
-        /// Others changed the key, or the shard's replicas changed, at every attempt.
+        /// A lock was lost, or the shard's replicas changed at every attempt.
         public static let aborted = Code(status: .aborted)
         /// A sum is beyond 64 bits.
         public static let outOfRange = Code(status: .outOfRange)

@@ -10,6 +10,7 @@ final class SharedReads: Sendable {
     private struct Key: Hashable {
         let key: [UInt8]
         let withMetadata: Bool
+        let metadataOnly: Bool
         let staleAllowed: Bool
         let isHedged: Bool
     }
@@ -40,6 +41,7 @@ final class SharedReads: Sendable {
         let key = Key(
             key: request.key,
             withMetadata: request.withMetadata,
+            metadataOnly: request.metadataOnly,
             staleAllowed: request.staleAllowed,
             isHedged: isHedged
         )

@@ -9,12 +9,11 @@ struct RootCommand: AsyncParsableCommand {
         commandName: "shardkv",
         abstract: "A sharded, replicated key-value store.",
         discussion: """
-            Clients and servers of a cluster read the same shard map, a JSON file that says which nodes host which shard. \
-            Commands that talk to a cluster take it with --shardmap, or from the environment variable \
-            SHARDKV_SHARDMAP.
+            Commands find their cluster by --url, or by the environment variable SHARDKV_URL. Without either, they ask \
+            the server at 127.0.0.1:9000. They can also read a shard map's file: --shardmap, or SHARDKV_SHARDMAP.
 
             EXAMPLES
-              export SHARDKV_SHARDMAP=shardmaps/test-3-node.json
+              export SHARDKV_URL=shardkv://10.0.0.1:9000,10.0.0.2:9000
               shardkv set greeting hello --ttl 60s
               shardkv get greeting
               shardkv status
@@ -25,7 +24,9 @@ struct RootCommand: AsyncParsableCommand {
         version: "shardkv \(Version.current)",
         subcommands: [
             ServerCommand.self, InitCommand.self, NodeCommand.self, PlanCommand.self, PolicyCommand.self,
-            GetCommand.self, SetCommand.self, DeleteCommand.self, IncrementCommand.self, ShellCommand.self,
+            GetCommand.self, SetCommand.self, DeleteCommand.self, IncrementCommand.self, TouchCommand.self,
+            TTLCommand.self, KeysCommand.self, WatchCommand.self, TransactCommand.self, LockCommand.self,
+            ShellCommand.self,
             ContentsCommand.self,
             StatusCommand.self, ExplainCommand.self, RecoverCommand.self, StressCommand.self, ShardMapCommand.self,
             LogCommand.self, BackupCommand.self, RestoreCommand.self,

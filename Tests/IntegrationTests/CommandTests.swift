@@ -147,8 +147,8 @@ extension ProcessTests {
                 )
                 #expect(result.output.isEmpty)
             }
-            let noMap = try await shardkv("get", "k")
-            #expect(noMap.exitCode >= 2 && noMap.errors.contains("SHARDKV_SHARDMAP"), "\(noMap.errors)")
+            let badURL = try await shardkv("get", "k", environment: ["SHARDKV_URL": "redis://localhost"])
+            #expect(badURL.exitCode >= 2 && badURL.errors.contains("SHARDKV_URL must be"), "\(badURL.errors)")
             let missingMap = try await shardkv("get", "k", "--shardmap", "/nonexistent/map.json")
             #expect(missingMap.exitCode >= 2 && missingMap.errors.contains("/nonexistent/map.json"))
             let environment = try await shardkv("get", "k", environment: ["SHARDKV_SHARDMAP": cluster.mapPath])

@@ -25,8 +25,10 @@ import Testing
     }
 
     @Test func aVersionIsAnInteger() throws {
-        #expect(try parse(SetCommand.self, "set", "k", "v", "--if-version", "7").ifVersion == 7)
-        #expect(try parse(DeleteCommand.self, "delete", "k", "--if-version", "\(UInt64.max)").ifVersion == .max)
+        #expect(try parse(SetCommand.self, "set", "k", "v", "--if-version", "7").conditions.ifVersion == 7)
+        #expect(
+            try parse(DeleteCommand.self, "delete", "k", "--if-version", "\(UInt64.max)").conditions.ifVersion == .max
+        )
     }
 
     @Test func aTerminatorProtectsKeysAndValues() throws {

@@ -1,4 +1,5 @@
 import KVSharding
+import ShardKV
 import Testing
 
 @testable import ShardKVCommand
@@ -87,27 +88,55 @@ private func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8
 }
 
 @Suite struct ShellRequestTests {
-    private static let key = Array("k".utf8)
-    private static let value = Array("v".utf8)
+    /// The shell's writes ask for no version.
+    private static func write(_ operation: KeyOperation) -> KeyOperation {
+        var operation = operation
+        operation.returnsVersion = false
+        return operation
+    }
+
+    @Test func understandsOperations() throws {
+        let reads: [(String, KeyOperation)] = [
+            ("get k", .get("k")), ("GET k", .get("k")), (#"get """#, .get("")), ("incr k", .increment("k")),
+            ("incr k -3 limit 0 ttl 1d", .increment("k", by: -3, limit: 0, ttl: .seconds(86_400))),
+        ]
+        let writes: [(String, KeyOperation)] = [
+            ("set k v", .set("k", "v")), ("set k v none", .set("k", "v")), ("add k v", .set("k", "v", if: .absent)),
+            ("set k v 500", .set("k", "v", ttl: .milliseconds(500))),
+            ("set k v -5", .set("k", "v", ttl: .milliseconds(-5))),
+            ("set k v 5s keep-ttl if value if", .set("k", "v", ttl: .seconds(5), keepsTTL: true, if: .equals("if"))),
+            ("getset k v", .set("k", "v", returnsValue: true)), ("delete k", .delete("k")),
+            ("getdelete k if version 7", .delete("k", if: .version(7), returnsValue: true)),
+            ("touch k none if present", .touch("k", ttl: nil, if: .present)),
+            ("gettouch k 2m", .touch("k", ttl: .seconds(120), returnsValue: true)),
+        ]
+        for (line, operation) in reads + writes.map({ ($0, Self.write($1)) }) {
+            #expect(try ShellRequest(line: line.bytes) == .operation(operation), "\(line)")
+        }
+    }
 
     @Test(arguments: [
-        ("", ShellRequest.nothing), ("get k", .get(key: key)), ("GET k", .get(key: key)),
-        ("add k v", .add(key: key, value: value)),
-        ("delete k", .delete(key: key)),
-        ("set k v", .set(key: key, value: value, ttl: nil)),
-        ("set k v none", .set(key: key, value: value, ttl: nil)),
-        ("set k v 500", .set(key: key, value: value, ttl: .milliseconds(500))),
-        ("set k v -5", .set(key: key, value: value, ttl: .milliseconds(-5))), (#"get """#, .get(key: [])),
-        ("help", .help),
-        ("quit", .quit), ("exit", .quit),
+        ("", ShellRequest.nothing), ("help", .help), ("quit", .quit), ("exit", .quit), ("keys", .keys(prefix: [])),
+        ("keys k", .keys(prefix: [107])), ("ttl k", .ttl(key: [107])), ("watch k", .watch(key: [107])),
     ])
     func understands(_ line: String, _ request: ShellRequest) throws {
         #expect(try ShellRequest(line: Array(line.utf8)) == request)
     }
 
+    @Test func keysAndValuesOfATransactionMayBeItsKeywords() throws {
+        let line = "transact if then absent and and value else then set and and and incr else else get if"
+        let transaction = Transaction(
+            if: [.absent("then"), .value(of: "and", is: "else")],
+            then: [Self.write(.set("and", "and")), .increment("else")],
+            otherwise: [.get("if")]
+        )
+        #expect(try ShellRequest(line: line.bytes) == .transact(transaction))
+    }
+
     @Test(arguments: [
-        "get", "get a b", "set k", "set k v 5s", "set k v 1 2", "delete", "quit now", "help me", "flush", "set k v 1.5",
-        "add k",
+        "get", "get a b", "set k", "set k v 5x", "set k v 1 2", "delete", "quit now", "help me", "flush", "set k v 1.5",
+        "add k", "touch k", "incr k one", "incr k limit", "delete k if", "delete k if version", "transact",
+        "transact then", "transact then get k and", "transact then keys", "transact get k", "transact if k then get k",
     ])
     func refuses(_ line: String) {
         #expect(throws: ShellSyntaxError.self) { try ShellRequest(line: Array(line.utf8)) }

@@ -84,45 +84,7 @@ import Testing
         #expect(stored.map { (try? $0.get()) != nil } == [true, false])
         let found = await store.getMany(["a", "b"])
         #expect(try found.map { try $0.get() } == [Array("1".utf8), nil])
-        for result in await store.deleteMany(["a", "b"]) { try result.get() }
+        #expect(try await store.deleteMany(["a", "b"]).map { try $0.get() } == [true, false])
         #expect(store.count == 0)
-    }
-
-    // MARK: The example of docs/client.md
-
-    @Test func onlyOneHoldsALock() async throws {
-        let (eve, bob) = (Lock(store: store, name: "report"), Lock(store: store, name: "report"))
-        let token = try #require(try await eve.acquire(for: .seconds(10)))
-        #expect(try await bob.acquire(for: .seconds(10)) == nil)
-        // Eve's process stands still until her lock has expired.
-        store.advance(by: .seconds(10))
-        let newer = try #require(try await bob.acquire(for: .seconds(10)))
-        #expect(newer > token, "who writes with the older token is refused")
-        #expect(try await eve.extend(token, for: .seconds(10)) == nil)
-        try await eve.release(token)
-        #expect(try await eve.acquire(for: .seconds(10)) == nil, "it is still Bob's")
-        let extended = try #require(try await bob.extend(newer, for: .seconds(10)))
-        try await bob.release(extended)
-        #expect(try await eve.acquire(for: .seconds(10)) != nil)
-    }
-}
-
-/// Mutual exclusion with a time to live.
-struct Lock {
-    let store: any KeyValueStore
-    let name: String
-
-    /// - Returns: the fencing token; nil = somebody else holds the lock.
-    func acquire(for duration: Duration) async throws -> Entry.Version? {
-        try await store.setIfAbsent("lock:\(name)", "", ttl: duration)
-    }
-
-    /// - Returns: the token from now on; nil = the lock was lost.
-    func extend(_ token: Entry.Version, for duration: Duration) async throws -> Entry.Version? {
-        try await store.set("lock:\(name)", "", ifVersion: token, ttl: duration)
-    }
-
-    func release(_ token: Entry.Version) async throws {
-        _ = try await store.delete("lock:\(name)", ifVersion: token)
     }
 }

@@ -29,7 +29,7 @@ import Testing
         let found = await client.getMany(keys + [Array("none".utf8)])
         #expect(try found.map { try $0.get() } == keys.map { $0.reversed() } + [nil])
         let removed = await client.deleteMany(Array(keys.prefix(10)))
-        for result in removed { try result.get() }
+        for result in removed { _ = try result.get() }
         #expect(try await client.get(keys[0]) == nil)
         #expect(try await client.get(keys[10]) != nil)
         await client.close()

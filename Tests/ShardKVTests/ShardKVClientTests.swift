@@ -68,23 +68,10 @@ import Testing
         let version = try #require(try await client.setIfAbsent("k", "1"))
         #expect(try await client.setIfAbsent("k", "2") == nil)
         #expect(try await client.getEntry("k")?.version == version)
-        #expect(try await client.increment("k", by: 9) == 10)
+        try await client.set("k", "10")
         #expect(try await client.set("k", "3", ifVersion: version) == nil)
         #expect(try await client.delete("k", ifVersion: version) == false)
         #expect(try await client.compareAndSet("k", expected: "10", new: "11"))
-        await client.close()
-        try await node.stop()
-    }
-
-    /// The node's clock stands still, so only the client takes time off.
-    @Test func aCounterKeepsWhatIsLeftOfItsTimeToLive() async throws {
-        let node = try await TestNode.start("n1")
-        let client = try client(map([node]))
-        try await client.increment("k", ttl: .seconds(3600))
-        while try #require(node.record("k")).ttlMilliseconds == 3_600_000 {
-            try await client.increment("k", ttl: .seconds(7200))
-        }
-        #expect((1..<3_600_000).contains(try #require(node.record("k")).ttlMilliseconds))
         await client.close()
         try await node.stop()
     }

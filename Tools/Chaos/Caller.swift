@@ -58,7 +58,14 @@ struct Caller {
         switch random.number(1...10) {
         case 1...5: _ = try await store.get(key)
         case 6: try await store.delete(key)
-        default: try await store.increment(key, by: Int64(random.number(1...1 << 48)))
+        default:
+            let entry = try await store.getEntry(key)
+            let sum = (entry.flatMap { String(bytes: $0.value) }.flatMap { Int($0) } ?? 0) + random.number(1...1 << 48)
+            _ = try await store.set(
+                key,
+                "\(sum)",
+                options: WriteOptions(if: entry.map { .version($0.version) } ?? .absent)
+            )
         }
     }
 

@@ -1,8 +1,7 @@
 internal import KVHistory
 internal import ShardKV
 
-/// A client whose calls are recorded for one caller. All other calls of the library (`compareAndSet`, `increment`, …)
-/// are made of these.
+/// A client whose reads, Sets and Deletes are recorded for one caller.
 struct RecordingStore: KeyValueStore {
     static let failedReads = "failed reads"
 
@@ -27,34 +26,42 @@ struct RecordingStore: KeyValueStore {
         return entry
     }
 
-    func set(
-        _ key: [UInt8],
-        _ value: [UInt8],
-        options: WriteOptions
-    ) async throws(ShardKVError) -> Entry.Version? {
-        var version: Entry.Version?
-        _ = try await write(key, value, options) { () throws(ShardKVError) in
-            version = try await store.set(key, value, options: options)
-            return (version != nil, version)
+    func perform(_ operation: KeyOperation, options: CallOptions) async throws(ShardKVError) -> KeyOperation.Outcome {
+        var (value, ttl): ([UInt8]?, Duration?) = (nil, nil)
+        switch operation.action {
+        case .set(let new, let life, keepsTTL: false): (value, ttl) = (new, life)
+        case .delete: break
+        default: throw Self.notRecorded
         }
-        return version
-    }
-
-    /// Only this Set asks for no version, so only it can go to all replicas at once.
-    func set(_ key: [UInt8], _ value: [UInt8], ttl: Duration?, timeout: Duration?) async throws(ShardKVError) {
-        _ = try await write(key, value, WriteOptions(ttl: ttl), isReplicated: replicatesSets) {
+        // Only a Set that asks for no version can go to all replicas at once.
+        let isReplicated = replicatesSets && !operation.returnsVersion
+        var result = KeyOperation.Outcome()
+        try await write(
+            operation.key,
+            value,
+            WriteOptions(ttl: ttl, if: operation.condition),
+            isReplicated: isReplicated
+        ) {
             () throws(ShardKVError) in
-            try await store.set(key, value, ttl: ttl, timeout: timeout)
-            return (true, nil)
+            result = try await store.perform(operation, options: options)
+            return (!result.isRefused, result.isRefused ? nil : result.version)
         }
+        return result
     }
 
-    @discardableResult
-    func delete(_ key: [UInt8], options: WriteOptions) async throws(ShardKVError) -> Bool {
-        try await write(key, nil, options) { () throws(ShardKVError) in
-            (try await store.delete(key, options: options), nil)
-        }
+    private static let notRecorded = ShardKVError(.unimplemented, "a history cannot record this call")
+
+    func commit(_ transaction: Transaction, options: CallOptions) throws(ShardKVError) -> Transaction.Outcome {
+        throw Self.notRecorded
     }
+
+    func claim(_ claim: LockClaim, options: CallOptions) throws(ShardKVError) -> LockClaim.Outcome {
+        throw Self.notRecorded
+    }
+
+    func page(of scan: Scan.Position, timeout: Duration?) throws(ShardKVError) -> Scan.Page { throw Self.notRecorded }
+
+    func changes(of watch: Watch.Position) throws(ShardKVError) -> Watch.Batch { throw Self.notRecorded }
 
     private func read(
         _ key: [UInt8],
@@ -76,9 +83,9 @@ struct RecordingStore: KeyValueStore {
         _ key: [UInt8],
         _ value: [UInt8]?,
         _ options: WriteOptions,
-        isReplicated: Bool = false,
+        isReplicated: Bool,
         _ call: () async throws(ShardKVError) -> (isDone: Bool, Entry.Version?)
-    ) async throws(ShardKVError) -> Bool {
+    ) async throws(ShardKVError) {
         var operation = Operation(
             client: caller,
             key: key,
@@ -96,7 +103,6 @@ struct RecordingStore: KeyValueStore {
             operation.version = version ?? 0
             operation.outcome = isDone ? .done : .failed
             operation.span.end = recorder.now
-            return isDone
         } catch {
             if !error.isIndeterminate {
                 operation.outcome = .failed
@@ -110,6 +116,8 @@ struct RecordingStore: KeyValueStore {
         switch options.condition {
         case .none: return .none
         case .absent: return .absent
+        case .present: preconditionFailure("no caller asks for any value")
+        case .value(let value): return .value(value)
         case .version(let version):
             guard let value = recorder.value(of: key, at: version) else { preconditionFailure("a version was read") }
             return .value(value)

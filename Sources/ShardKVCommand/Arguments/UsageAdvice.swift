@@ -28,7 +28,8 @@ enum UsageAdvice {
     /// How to write a key or a value that begins with a dash, if one of `words` may be meant so.
     static func dash(in words: [String]) -> String? {
         let commands: [any ParsableCommand.Type] = [
-            GetCommand.self, SetCommand.self, DeleteCommand.self, ExplainCommand.self,
+            GetCommand.self, SetCommand.self, DeleteCommand.self, ExplainCommand.self, TouchCommand.self,
+            TTLCommand.self, KeysCommand.self, WatchCommand.self,
         ]
         guard let command = commands.first(where: { $0._commandName == words.first }), !words.contains("--") else {
             return nil

@@ -4,34 +4,94 @@ import ShardKV
 struct DeleteCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "delete",
-        abstract: "Remove a key.",
+        abstract: "Remove a key, or all keys with a prefix.",
         discussion: """
-            Exit code 0 whether or not the key was there; 1 if --if-version names another version than the key has.
+            Exit code 0 whether or not the key was there; a line on standard error says if it was not. Exit code 1 if a \
+            condition does not hold, or if --get finds no value. Of concurrent commands with --if-present or --get, \
+            only one succeeds.
+
+            --prefix and --all count the keys and ask first. They are not atomic: keys that are written meanwhile may stay.
 
             EXAMPLES
               shardkv delete greeting
+              shardkv delete code:4711 --if-present && echo accepted
+              shardkv delete --prefix session:
             """
     )
 
-    @Argument(help: "The key.")
-    var key: String
+    /// How many keys are deleted together.
+    private static let batchCount = 256
 
-    @Option(help: "Only if the value has this version; see get --show-version.")
-    var ifVersion: Entry.Version?
+    @Argument(help: "The key.")
+    var key: String?
+
+    @Flag(help: "Print the value that the key had.")
+    var get = false
+
+    @OptionGroup var conditions: ConditionOptions
+
+    @Option(help: "Remove all keys that begin with this.")
+    var prefix: String?
+
+    @Flag(help: "Remove all keys of the cluster.")
+    var all = false
+
+    @Flag(help: "Do not ask.")
+    var yes = false
 
     @OptionGroup var durability: DurabilityOption
 
     @OptionGroup var options: ClientOptions
 
-    func run() async throws {
-        try await options.withClient(durability.apply) { client throws(CommandFailure) in
-            let isDone: Bool
-            do throws(ShardKVError) {
-                let condition = ifVersion.map { WriteOptions.Condition.version($0) } ?? .none
-                let access = KeyValueAccess(client, options)
-                isDone = try await access.delete(RawArgument.bytes(of: key), if: condition)
-            } catch { throw CommandFailure(error) }
-            if !isDone { throw .conditionFailed }
+    func validate() throws {
+        guard [key != nil, prefix != nil, all].count(where: \.self) == 1 else {
+            throw ValidationError("Give one of <key>, --prefix and --all")
         }
+        if prefix == "" { throw ValidationError("The prefix is empty; to remove all keys, give --all") }
+        if key == nil, get || conditions.condition != .none {
+            throw ValidationError("--get and conditions need a single key")
+        }
+    }
+
+    func run() async throws {
+        try await options.withAccess(durability.apply) { access in
+            guard let key else { return try await deleteAll(access) }
+            let delete = KeyOperation.delete(RawArgument.bytes(of: key), if: conditions.condition, returnsValue: get)
+            let result = try await access.perform(delete)
+            if result.isRefused { throw CommandFailure.conditionFailed }
+            if get { return try StandardStream.output.writeValue(result.value) }
+            if !result.wasFound { StandardStream.note("the key had no value") }
+        }
+    }
+
+    private func deleteAll(_ access: KeyValueAccess) async throws {
+        let scan = try access.keys(withPrefix: RawArgument.bytes(of: prefix ?? ""))
+        if !yes { try confirm(count: try await scan.reduce(0) { count, _ in count + 1 }) }
+        var (batch, count) = ([[UInt8]](), 0)
+        defer { StandardStream.note("keys deleted: \(count)") }
+        func deleteBatch() async throws {
+            let results = try await access.store.deleteMany(batch, timeout: options.plainTimeout)
+            count += results.count { (try? $0.get()) == true }
+            batch = []
+            for result in results { _ = try result.get() }
+        }
+        for try await item in scan {
+            batch.append(item.key)
+            if batch.count == Self.batchCount { try await deleteBatch() }
+        }
+        try await deleteBatch()
+    }
+
+    private func confirm(count: Int) throws(CommandFailure) {
+        guard count > 0 else {
+            StandardStream.note("there is no such key")
+            throw CommandFailure("", exitCode: 0)
+        }
+        let keys = (count == 1 ? "1 key" : "\(count) keys") + (prefix.map { " with the prefix '\($0)'" } ?? "")
+        guard StandardStream.input.isTerminal else {
+            throw CommandFailure("nothing was changed: this would delete \(keys); add --yes to confirm")
+        }
+        try StandardStream.error.write("Delete \(keys)? Type yes: ")
+        guard readLine()?.split(separator: " ") == ["yes"] else { throw CommandFailure("nothing was changed") }
     }
 }

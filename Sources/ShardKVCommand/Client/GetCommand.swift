@@ -14,6 +14,7 @@ struct GetCommand: AsyncParsableCommand {
               shardkv get picture > picture.png
               shardkv get greeting --node n2
               shardkv get greeting --show-ttl --show-version
+              shardkv get session:17 --touch 30m
             """
     )
 
@@ -29,27 +30,33 @@ struct GetCommand: AsyncParsableCommand {
     @Flag(help: "Accept a replica's own record, even if it is out of date.")
     var stale = false
 
+    @Option(help: ArgumentHelp("Also give the value a new TTL: 250ms, 60s, 7d; or none.", valueName: "ttl"))
+    var touch: TimeToLive?
+
+    @OptionGroup var durability: DurabilityOption
+
     @OptionGroup var options: ClientOptions
+
+    func validate() throws {
+        if touch != nil, stale { throw ValidationError("Give either --touch or --stale") }
+        if touch == nil, durability.level != nil { throw ValidationError("--durability needs --touch") }
+    }
 
     func run() async throws {
         let key = RawArgument.bytes(of: key)
-        try await options.withClient { client throws(CommandFailure) in
-            let access = KeyValueAccess(client, options, staleAllowed: stale)
-            let found: [UInt8]?
-            do throws(ShardKVError) {
-                if showTtl || showVersion {
-                    let entry = try await access.getEntry(key)
-                    if let entry, showVersion { StandardStream.note("version \(entry.version)") }
-                    if let entry, showTtl { StandardStream.note("ttl \(TimeToLive(entry.ttl))") }
-                    found = entry?.value
-                } else {
-                    found = try await access.get(key)
-                }
-            } catch { throw CommandFailure(error) }
-            guard let found else { throw .notFound }
-            let newline = UInt8(ascii: "\n")
-            let endsLine = StandardStream.output.isTerminal && found.last != newline
-            try StandardStream.output.write(found + (endsLine ? [newline] : []))
+        let value = try await options.withAccess(durability.apply, staleAllowed: stale) { access in
+            guard showTtl || showVersion || touch != nil else { return try await access.get(key) }
+            let entry = try await entry(of: key, access)
+            if let entry, showVersion { StandardStream.note("version \(entry.version)") }
+            if let entry, showTtl { StandardStream.note("ttl \(TimeToLive(entry.ttl))") }
+            return entry?.value
         }
+        try StandardStream.output.writeValue(value)
+    }
+
+    private func entry(of key: [UInt8], _ access: KeyValueAccess) async throws(ShardKVError) -> Entry? {
+        guard let touch else { return try await access.getEntry(key) }
+        let result = try await access.perform(.touch(key, ttl: touch.duration, returnsValue: true))
+        return result.value.map { Entry(value: $0, ttl: touch.duration, version: result.version ?? 0) }
     }
 }

@@ -5,18 +5,15 @@ struct IncrementCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "incr",
         abstract: "Add to a number that is stored as text, and print the sum.",
-        usage:
-            """
-            shardkv incr <key> [<amount>] [--ttl <ttl>] [--shardmap <file> | --nodes <nodes>] [--timeout <timeout>] \
-            [--node <node>]
-            """,
+        usage: "shardkv incr <key> [<amount>] [--ttl <ttl>] [--limit <limit>] [<options>]",
         discussion: """
-            A key without a value counts as 0. Concurrent increments all count.
+            A key without a value counts as 0. Concurrent increments all count. Exit code 1, and no output, if the \
+            limit refuses.
 
             EXAMPLES
               shardkv incr visits
               shardkv incr stock -3
-              shardkv incr calls:eve --ttl 60s     # the minute begins with the first call
+              shardkv incr calls:eve --ttl 60s --limit 100     # the minute begins with the first call
             """
     )
 
@@ -29,9 +26,12 @@ struct IncrementCommand: AsyncParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: "The TTL of a new number: 250ms, 60s, 2h. An existing number keeps its TTL."
+        help: "The TTL of a new number: 250ms, 60s, 7d. An existing number keeps its TTL."
     )
     var ttl: Duration?
+
+    @Option(parsing: .unconditional, help: "Refuse a sum above this; with a negative amount, below it.")
+    var limit: Int64?
 
     @OptionGroup var durability: DurabilityOption
 
@@ -53,14 +53,15 @@ struct IncrementCommand: AsyncParsableCommand {
     var amount: Int64? { words.isEmpty ? 1 : Int64(words[0]) }
 
     func run() async throws {
-        let amount = amount!
-        try await options.withClient(durability.apply) { client throws(CommandFailure) in
-            let sum: Int64
-            do throws(ShardKVError) {
-                let access = KeyValueAccess(client, options)
-                sum = try await access.increment(RawArgument.bytes(of: key), by: amount, ttl: ttl)
-            } catch { throw CommandFailure(error) }
-            try StandardStream.output.write("\(sum)\n")
+        let increment = KeyOperation.increment(RawArgument.bytes(of: key), by: amount!, limit: limit, ttl: ttl)
+        let result = try await options.withAccess(durability.apply) { try await $0.perform(increment) }
+        if result.isRefused, let limit {
+            let end = result.ttl.map { "; it expires in \($0.shortDescription)" } ?? ""
+            throw CommandFailure(
+                "nothing has changed: the counter is \(result.counter) (limit \(limit))\(end)",
+                exitCode: 1
+            )
         }
+        try StandardStream.output.write("\(result.counter)\n")
     }
 }

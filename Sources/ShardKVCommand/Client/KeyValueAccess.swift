@@ -1,8 +1,8 @@
 import ShardKV
 
-/// The calls of get, set, delete, incr, the shell and the stress tester: to the cluster, or by way of one node.
+/// The calls of the commands that read and write keys: to the cluster, or by way of one node.
 struct KeyValueAccess: Sendable {
-    private let client: ShardKVClient
+    let client: ShardKVClient
     private let options: ClientOptions
     private let staleAllowed: Bool
 
@@ -13,7 +13,7 @@ struct KeyValueAccess: Sendable {
         self.staleAllowed = staleAllowed || options.node != nil
     }
 
-    private var store: any KeyValueStore {
+    var store: any KeyValueStore {
         get throws(ShardKVError) {
             if let node = options.node { return try client.replica(node) }
             return client
@@ -47,18 +47,57 @@ struct KeyValueAccess: Sendable {
         return try await store.set(key, value, options: write)
     }
 
-    /// - Returns: whether the condition held.
-    @discardableResult
-    func delete(
-        _ key: [UInt8],
-        if condition: WriteOptions.Condition = .none
-    ) async throws(ShardKVError) -> Bool {
-        let write = WriteOptions(if: condition, timeout: options.plainTimeout)
-        return try await store.delete(key, options: write)
+    /// - Returns: nil = the key has no value.
+    func ttl(of key: [UInt8]) async throws(ShardKVError) -> TimeToLive? {
+        var options = readOptions
+        options.omitsValue = true
+        return try await store.getEntry(key, options: options).map { TimeToLive($0.ttl) }
     }
 
-    func increment(_ key: [UInt8], by amount: Int64, ttl: Duration?) async throws(ShardKVError) -> Int64 {
-        try await store.increment(key, by: amount, ttl: ttl, timeout: options.plainTimeout)
+    func keys(withPrefix prefix: [UInt8]) throws(ShardKVError) -> Scan {
+        try store.scan(prefix: prefix, withValues: false, timeout: options.readTimeout)
+    }
+
+    /// Also a get, which needs no transaction here.
+    func perform(_ operation: KeyOperation) async throws(ShardKVError) -> KeyOperation.Outcome {
+        if operation.action == .get { return KeyOperation.Outcome(value: try await get(operation.key)) }
+        return try await store.perform(operation, options: callOptions(for: [operation]))
+    }
+
+    func commit(_ transaction: Transaction) async throws(ShardKVError) -> Transaction.Outcome {
+        try await store.commit(transaction, options: callOptions(for: transaction.then + transaction.otherwise))
+    }
+
+    private func callOptions(for operations: [KeyOperation]) -> CallOptions {
+        var valueBytes = 0
+        for case .set(let value, _, _) in operations.map(\.action) { valueBytes += value.count }
+        return CallOptions(timeout: options.writeTimeout(valueBytes: valueBytes))
+    }
+}
+
+extension ClientOptions {
+    /// `withClient` for a command that reads and writes keys. A `ShardKVError` of `body` ends the command.
+    func withAccess<Result>(
+        _ configure: (inout ShardKVClient.Configuration) -> Void = { _ in },
+        staleAllowed: Bool = false,
+        _ body: (KeyValueAccess) async throws -> Result
+    ) async throws(CommandFailure) -> Result {
+        try await withClient(configure) { client throws(CommandFailure) in
+            do { return try await body(KeyValueAccess(client, self, staleAllowed: staleAllowed)) } catch {
+                throw error as? CommandFailure ?? (error as? ShardKVError).map { CommandFailure($0) }
+                    ?? CommandFailure("\(error)")
+            }
+        }
+    }
+}
+
+extension StandardStream {
+    /// Writes exactly a value's bytes. On a terminal the value ends its line.
+    /// - Throws: `notFound` for nil.
+    func writeValue(_ value: [UInt8]?) throws(CommandFailure) {
+        guard let value else { throw .notFound }
+        let newline = UInt8(ascii: "\n")
+        try write(value + (isTerminal && value.last != newline ? [newline] : []))
     }
 }
 

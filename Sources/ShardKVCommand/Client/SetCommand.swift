@@ -5,24 +5,19 @@ struct SetCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "set",
         abstract: "Store a value under a key.",
-        usage:
-            """
-            shardkv set <key> <value> [<ttl-ms> | --ttl <ttl>] [--if-absent | --if-version <version>] \
-            [--replicate] [--durability <level>] [--shardmap <file> | --nodes <nodes>] [--timeout <timeout>] \
-            [--node <node>]
-            """,
+        usage: "shardkv set <key> <value> [<ttl-ms> | --ttl <ttl>] [<options>]",
         discussion: """
             The value - reads standard input to its end, whatever bytes it holds. A number after the value is its TTL in \
             milliseconds; --ttl takes one with its unit. Without a TTL, or with the TTL none, the value never expires. \
-            A key or value that begins with a dash goes after --. Exit code 1 if --if-absent or --if-version did not \
-            allow it.
+            A key or value that begins with a dash goes after --. Exit code 1 if a condition does not hold.
 
             EXAMPLES
               shardkv set greeting hello
               shardkv set greeting hello 60000
               shardkv set greeting hello --ttl 60s
               shardkv set picture - < picture.png
-              shardkv set lock me --if-absent --ttl 10s
+              shardkv set request:17 done --if-absent --ttl 1d
+              shardkv set session:17 cart --if-present --keep-ttl
               shardkv set -- -5 minus-five
             """
     )
@@ -37,14 +32,19 @@ struct SetCommand: AsyncParsableCommand {
     @Argument(parsing: .allUnrecognized, help: ArgumentHelp("The TTL in milliseconds, or none.", valueName: "ttl-ms"))
     var ttlMilliseconds: [String] = []
 
-    @Option(parsing: .unconditional, help: "The TTL with its unit: 250ms, 60s, 2h; or none.")
+    @Option(parsing: .unconditional, help: "The TTL with its unit: 250ms, 60s, 7d; or none.")
     var ttl: TimeToLive?
 
     @Flag(help: "Only if the key has no value.")
     var ifAbsent = false
 
-    @Option(help: "Only if the value has this version; see get --show-version.")
-    var ifVersion: Entry.Version?
+    @OptionGroup var conditions: ConditionOptions
+
+    @Flag(help: "A key that has a value keeps its TTL.")
+    var keepTtl = false
+
+    @Flag(help: "Print the value that the key had, if any, also if a condition does not hold.")
+    var get = false
 
     @Flag(help: "Print the new version, as a line on standard error: 'version …'.")
     var showVersion = false
@@ -57,10 +57,12 @@ struct SetCommand: AsyncParsableCommand {
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
-        if ifAbsent, ifVersion != nil { throw ValidationError("Give either --if-absent or --if-version") }
+        if ifAbsent, conditions.condition != .none {
+            throw ValidationError("Give either --if-absent or another condition")
+        }
         if replicate, !isPlain || durability.level == .durable || options.node != nil {
             throw ValidationError(
-                "--replicate does not go with a condition, --show-version, --durability durable or --node"
+                "--replicate does not go with a condition, --keep-ttl, --get, --show-version, --durability durable or --node"
             )
         }
         for word in ttlMilliseconds where word.hasPrefix("-") && Int64(word) == nil {
@@ -72,15 +74,15 @@ struct SetCommand: AsyncParsableCommand {
         if let word = ttlMilliseconds.first {
             guard TimeToLive(milliseconds: word) != nil else {
                 throw ValidationError(
-                    "The TTL '\(word)' is not a whole number of milliseconds; quote a value that has spaces"
+                    "The TTL '\(word)' is not a whole number of milliseconds; give units with --ttl, and quote a value that has spaces"
                 )
             }
             guard ttl == nil else { throw ValidationError("Give the TTL once: as a number or with --ttl") }
         }
     }
 
-    /// It has no condition, and asks for no version.
-    private var isPlain: Bool { !ifAbsent && ifVersion == nil && !showVersion }
+    /// It has no condition, and asks for nothing.
+    private var isPlain: Bool { !ifAbsent && conditions.condition == .none && !showVersion && !keepTtl && !get }
 
     func run() async throws {
         let value = value == "-" ? try StandardStream.readInput() : RawArgument.bytes(of: value)
@@ -89,24 +91,16 @@ struct SetCommand: AsyncParsableCommand {
             durability.apply(to: &configuration)
             configuration.replicatesSets = replicate
         }
-        try await options.withClient(configure) { client throws(CommandFailure) in
-            let version: Entry.Version?
-            do throws(ShardKVError) {
-                let condition = ifVersion.map { WriteOptions.Condition.version($0) } ?? (ifAbsent ? .absent : .none)
-                let access = KeyValueAccess(client, options)
-                let key = RawArgument.bytes(of: key)
-                // The client replicates only once it knows the shard's view.
-                if replicate { _ = try await client.explain(key, timeout: options.plainTimeout) }
-                if isPlain { return try await access.set(key, value, ttl: ttl?.duration) }
-                version = try await access.set(key, value, ttl: ttl?.duration, if: condition)
-            } catch { throw CommandFailure(error) }
-            guard let version else { throw .conditionFailed }
-            if showVersion { StandardStream.note("version \(version)") }
+        let (key, condition) = (RawArgument.bytes(of: key), ifAbsent ? .absent : conditions.condition)
+        var set = KeyOperation.set(key, value, ttl: ttl?.duration, keepsTTL: keepTtl, if: condition, returnsValue: get)
+        set.returnsVersion = showVersion
+        let result = try await options.withAccess(configure) { access in
+            // The client replicates only once it knows the shard's view.
+            if replicate { _ = try await access.client.explain(key, timeout: options.plainTimeout) }
+            return try await access.perform(set)
         }
+        if let old = result.value { try StandardStream.output.writeValue(old) }
+        if result.isRefused { throw CommandFailure.conditionFailed }
+        if showVersion, let version = result.version { StandardStream.note("version \(version)") }
     }
-}
-
-extension CommandFailure {
-    /// The key's current state does not allow the write.
-    static let conditionFailed = CommandFailure("nothing has changed: the condition does not hold", exitCode: 1)
 }

@@ -8,11 +8,12 @@ struct ShellCommand: AsyncParsableCommand {
         abstract: "Read commands, a line each, and print a line for each.",
         discussion: """
             COMMANDS
-              get KEY                  prints the value, or (nil)
-              set KEY VALUE [TTL_MS]   prints OK; the value lives TTL_MS milliseconds, or for ever without it or with none
-              add KEY VALUE            sets a key that has no value; prints OK, or (exists)
-              delete KEY               prints OK
-              help, quit
+            \(ShellRequest.commands.map { "  \($0.usage)\n      \($0.effect)" }.joined(separator: "\n"))
+
+            A TTL is 250ms, 60s, 7d, a number of milliseconds, or none. A TEST is absent, present, value VALUE, or version \
+            NUMBER. A write prints OK, or (refused) if its test or limit does not allow it; 'delete KEY if present' tells \
+            whether there was a value. A transaction prints then or else, and a word for each command that ran.
+
             A KEY or VALUE is bare, or in double quotes with the escapes \\n \\" \\\\ and \\xNN for any byte. Values are \
             printed in quotes where they would be ambiguous bare. An error is a line too: ERROR CODE message; the shell \
             goes on. Lines may be 100 MiB long.
@@ -62,7 +63,7 @@ struct ShellCommand: AsyncParsableCommand {
         case failure(code: String, message: String)
         case quit
 
-        static let ok = reply(Array("OK\n".utf8))
+        static func line(_ words: [[UInt8]]) -> Outcome { .reply(Quoting.line(words)) }
     }
 
     private func perform(_ line: LineSplitter.Line, _ access: KeyValueAccess) async -> Outcome {
@@ -74,18 +75,16 @@ struct ShellCommand: AsyncParsableCommand {
             case .nothing: return .reply([])
             case .quit: return .quit
             case .help: return .reply(Array(ShellRequest.helpText.utf8))
-            case .get(let key):
-                let value = try await access.get(key)
-                return .reply((value.map(Quoting.reply) ?? Array("(nil)".utf8)) + [UInt8(ascii: "\n")])
-            case .set(let key, let value, let ttl):
-                try await access.set(key, value, ttl: ttl)
-                return .ok
-            case .add(let key, let value):
-                let version = try await access.set(key, value, ttl: nil, if: .absent)
-                return version == nil ? .reply(Array("(exists)\n".utf8)) : .ok
-            case .delete(let key):
-                try await access.delete(key)
-                return .ok
+            case .operation(let operation): return .line([operation.reply(try await access.perform(operation))])
+            case .transact(let transaction): return .line(transaction.replies(try await access.commit(transaction)))
+            case .ttl(let key): return .line([(try await access.ttl(of: key)?.description ?? "(nil)").bytes])
+            case .keys(let prefix):
+                let keys = try await access.keys(withPrefix: prefix).reduce(into: Set<[UInt8]>()) { $0.insert($1.key) }
+                let words = keys.sorted { $0.lexicographicallyPrecedes($1) }.map { Quoting.reply($0) }
+                return .line(words.isEmpty ? [Quoting.reply(nil)] : words)
+            case .watch(let key):
+                _ = try await access.store.watch(key).first { _ in true }
+                return .line([Quoting.reply(try await access.get(key))])
             }
         } catch let error as ShellSyntaxError {
             return .failure(code: "INVALID_ARGUMENT", message: error.message)

@@ -2,8 +2,16 @@
 /// escapes `\n`, `\"`, `\\` and `\xNN` (two hexadecimal digits).
 enum Quoting {
     /// Bare if that is unambiguous, as a reply of the shell: not what another reply could say either.
-    static func reply(_ bytes: [UInt8]) -> [UInt8] {
-        isPlain(bytes) ? bytes : quoted(bytes)
+    static func reply(_ bytes: [UInt8]?) -> [UInt8] {
+        guard let bytes else { return Array("(nil)".utf8) }
+        return isPlain(bytes) ? bytes : quoted(bytes)
+    }
+
+    /// Words that are quoted already, as one line.
+    static func line(_ words: [[UInt8]]) -> [UInt8] {
+        var line: [UInt8] = []
+        for (index, word) in words.enumerated() { line += index == 0 ? word : [UInt8(ascii: " ")] + word }
+        return line + [UInt8(ascii: "\n")]
     }
 
     /// In double quotes. Text in UTF-8 stays readable; bytes that are no text are escaped.

@@ -1,62 +1,84 @@
+import ShardKV
+
 /// One line of the shell, understood.
 enum ShellRequest: Equatable {
     /// A blank line: no reply.
     case nothing
-    case get(key: [UInt8])
-    case set(key: [UInt8], value: [UInt8], ttl: Duration?)
-    /// Stores a value if the key has none.
-    case add(key: [UInt8], value: [UInt8])
-    case delete(key: [UInt8])
+    case operation(KeyOperation)
+    case transact(Transaction)
+    case ttl(key: [UInt8])
+    case keys(prefix: [UInt8])
+    case watch(key: [UInt8])
     case help
     case quit
 
     /// Command words may be written in any case.
     init(line: [UInt8]) throws(ShellSyntaxError) {
-        let tokens = try ShellTokenizer.tokens(line)
-        guard let first = tokens.first else {
+        var words = ShellWords(try ShellTokenizer.tokens(line))
+        guard let command = words.command() else {
             self = .nothing
             return
         }
-        let word = String(decoding: first.prefix(32), as: UTF8.self).lowercased()
-        switch (word, tokens.count) {
-        case ("get", 2):
-            self = .get(key: tokens[1])
-        case ("set", 3):
-            self = .set(key: tokens[1], value: tokens[2], ttl: nil)
-        case ("set", 4):
-            guard let ttl = TimeToLive(milliseconds: String(decoding: tokens[3].prefix(32), as: UTF8.self)) else {
-                throw ShellSyntaxError(message: "the TTL must be a whole number of milliseconds, or none")
-            }
-            self = .set(key: tokens[1], value: tokens[2], ttl: ttl.duration)
-        case ("add", 3):
-            self = .add(key: tokens[1], value: tokens[2])
-        case ("delete", 2):
-            self = .delete(key: tokens[1])
-        case ("help", 1):
-            self = .help
-        case ("quit", 1), ("exit", 1):
-            self = .quit
-        case ("get", _), ("delete", _):
-            throw ShellSyntaxError(message: "usage: \(word) KEY")
-        case ("set", _):
-            throw ShellSyntaxError(message: "usage: set KEY VALUE [TTL_MS]")
-        case ("add", _):
-            throw ShellSyntaxError(message: "usage: add KEY VALUE")
-        case ("help", _), ("quit", _), ("exit", _):
-            throw ShellSyntaxError(message: "usage: \(word)")
-        default:
-            let near = UsageAdvice.nearest(to: word, in: ["get", "set", "add", "delete", "help", "quit", "exit"])
-            throw ShellSyntaxError(message: "unknown command; \(near.map { "did you mean \($0)?" } ?? "try help")")
+        switch command {
+        case "transact": self = .transact(try words.transaction())
+        case "ttl": self = .ttl(key: try words.next())
+        case "keys": self = .keys(prefix: (try? words.next()) ?? [])
+        case "watch": self = .watch(key: try words.next())
+        case "help": self = .help
+        case "quit", "exit": self = .quit
+        default: self = .operation(try words.operation(command))
         }
+        try words.end()
     }
 
-    static let helpText = """
-        get KEY                  prints the value, or (nil)
-        set KEY VALUE [TTL_MS]   stores a value, for TTL_MS milliseconds; without it, or with none, for ever
-        add KEY VALUE            stores a value if the key has none, or prints (exists)
-        delete KEY               removes a key
-        help, quit
-        A KEY or VALUE with spaces goes in "…", with \\n \\" \\\\ and \\xNN for a newline, a quote, a backslash, any byte.
+    /// Each command's form, and what it does.
+    static let commands: [(usage: String, effect: String)] = [
+        ("get KEY", "prints the value, or (nil)"),
+        ("set KEY VALUE [TTL] [keep-ttl] [if TEST]", "stores a value; without a TTL, for ever"),
+        ("add KEY VALUE [TTL]", "stores a value if the key has none, or prints (exists)"),
+        ("getset KEY VALUE [TTL] [keep-ttl] [if TEST]", "the same as set, and prints the value before"),
+        ("delete KEY [if TEST]", "removes a key; it need not be there"),
+        ("getdelete KEY [if TEST]", "the same, and prints the value before, or (nil)"),
+        ("touch KEY TTL [if TEST]", "gives a value a new TTL, or prints (nil)"),
+        ("gettouch KEY TTL [if TEST]", "the same, and prints the value"),
+        ("incr KEY [AMOUNT] [ttl TTL] [limit NUMBER]", "adds to a counter, and prints the sum"),
+        ("ttl KEY", "prints what is left of the TTL, none, or (nil)"),
+        ("keys [PREFIX]", "prints the keys"),
+        ("watch KEY", "waits for a change, and prints the value, or (nil)"),
+        ("transact [if KEY TEST] then … [else …]", "runs commands as one step; 'and' joins tests or commands"),
+        ("help", "prints this"),
+        ("quit", "ends the shell"),
+    ]
 
-        """
+    static let helpText =
+        commands.map { "\($0.usage)\(String(repeating: " ", count: 45 - $0.usage.count))\($0.effect)\n" }.joined() + """
+            A TTL is 250ms, 60s, 7d, a number of milliseconds, or none. A TEST is absent, present, value VALUE, or version
+            NUMBER. If a test or a limit does not allow a write, the reply is (refused).
+            A KEY or VALUE with spaces goes in "…", with \\n \\" \\\\ and \\xNN for a newline, a quote, a backslash, any byte.
+
+            """
+}
+
+extension KeyOperation {
+    /// The result as one word of a reply.
+    func reply(_ result: Outcome) -> [UInt8] {
+        if returnsValue { return Quoting.reply(result.value) }
+        let word =
+            switch action {
+            case .set where result.isRefused && condition == .absent: "(exists)"
+            case _ where result.isRefused: "(refused)"
+            case .increment: "\(result.counter)"
+            case .touch where !result.wasFound: "(nil)"
+            default: "OK"
+            }
+        return Array(word.utf8)
+    }
+}
+
+extension Transaction {
+    /// `then` or `else`, and the result of each operation that ran.
+    func replies(_ outcome: Outcome) -> [[UInt8]] {
+        let replies = zip(outcome.succeeded ? then : otherwise, outcome.results).map { $0.reply($1) }
+        return [Array((outcome.succeeded ? "then" : "else").utf8)] + replies
+    }
 }

@@ -1,0 +1,186 @@
+internal import Synchronization
+
+/// A lock that the caller of `withLock` holds.
+public final class HeldLock: Sendable {
+    /// The fencing token. Each later holder of the lock has a greater one. Send it with every protected write, and let
+    /// the receiver refuse a lesser token than it has seen.
+    public let token: Entry.Version
+    private let end: Mutex<ContinuousClock.Instant>
+
+    fileprivate init(token: Entry.Version, end: ContinuousClock.Instant) {
+        self.token = token
+        self.end = Mutex(end)
+    }
+
+    /// False = the lock is lost, or released. It never becomes true again.
+    public var isHeld: Bool { end.withLock { .now < $0 } }
+
+    /// Until when the lock is held without another renewal.
+    fileprivate var heldUntil: ContinuousClock.Instant { end.withLock { $0 } }
+
+    fileprivate func extend(until time: ContinuousClock.Instant) { end.withLock { if .now < $0 { $0 = time } } }
+
+    fileprivate func giveUp() { end.withLock { $0 = min($0, .now) } }
+}
+
+extension KeyValueStore {
+    /// Waits for a lock, runs `body` while it renews the lock, and releases it.
+    /// ```swift
+    /// try await store.withLock("lock:report") { lock in
+    ///     try await database.save(report, fence: lock.token)
+    /// }
+    /// ```
+    /// Waiters get the lock in the order in which they came. If the lock is lost, the task of `body` is cancelled. While
+    /// the cluster is away, that happens a tenth of `ttl` before another caller can get the lock. The lock is not
+    /// reentrant.
+    /// - Parameters:
+    ///   - key: the lock's key. Its value names the owner.
+    ///   - ttl: how long the lock outlives a holder that dies. Below 5 s, a failover may cost the holder its lock.
+    ///   - wait: how long to wait for the lock; zero = try once; nil = for ever.
+    ///   - durability: what the lock needs of the disks; nil = as the store is configured.
+    ///   - body: runs in a child task.
+    /// - Returns: what `body` returns.
+    /// - Throws: DEADLINE_EXCEEDED if another owner kept the lock for the whole wait; ABORTED if the lock was lost before
+    ///   `body` ended; otherwise what `body` throws, or as `set`.
+    public func withLock<Output: Sendable>(
+        _ key: some ByteRepresentable,
+        ttl: Duration = .seconds(10),
+        wait: Duration? = nil,
+        durability: WriteOptions.Durability? = nil,
+        _ body: @escaping @Sendable (HeldLock) async throws -> Output
+    ) async throws -> Output {
+        try KeyOperation.check(ttl: ttl)
+        let holder = LockHolder(store: self, key: key.bytes, ttl: ttl, durability: durability)
+        let lock = try await holder.acquire(wait: wait)
+        // The renewals go on while a cancelled body ends, so they are no child task.
+        let keeper = Task { await holder.keep(lock) }
+        let (result, loss) = await withTaskGroup(of: Result<Output, any Error>?.self) { group in
+            group.addTask {
+                _ = await keeper.value
+                return nil
+            }
+            group.addTask {
+                do { return .success(try await body(lock)) } catch { return .failure(error) }
+            }
+            let first = await group.next()!
+            let isHeld = lock.isHeld
+            keeper.cancel()
+            group.cancelAll()
+            let second = await group.next()!
+            return ((first ?? second)!, isHeld ? nil : await keeper.value ?? holder.lost(LockHolder.notRenewed))
+        }
+        let heldUntil = lock.heldUntil
+        lock.giveUp()
+        let wasOwner = await holder.release()
+        if let loss { throw loss }
+        if wasOwner == false, .now < heldUntil { throw holder.lost(LockHolder.notOwner) }
+        return try result.get()
+    }
+}
+
+/// The calls of one `withLock`.
+///
+/// The primary starts a time to live when it executes a request, and its answer may come much later. So the holder
+/// counts its time from the moment at which it sent the request.
+private struct LockHolder: Sendable {
+    static let notOwner = "it has expired, or somebody has deleted or changed its key"
+    static let notRenewed = "it was not renewed in time"
+    private static let longestWait = Duration.seconds(10)
+
+    let store: any KeyValueStore
+    let key: [UInt8]
+    let ttl: Duration
+    let durability: WriteOptions.Durability?
+    private let owner = (0..<2).map { _ in String(UInt64.random(in: 1 << 60 ... .max), radix: 16) }.joined().bytes
+
+    init(store: any KeyValueStore, key: [UInt8], ttl: Duration, durability: WriteOptions.Durability?) {
+        (self.store, self.key, self.ttl, self.durability) = (store, key, ttl, durability)
+    }
+
+    /// The part of the time to live that the holder uses. The rest is its time to stop.
+    private var usable: Duration { ttl * 0.9 }
+    private var renewalInterval: Duration { ttl / 4 }
+
+    func lost(_ cause: String) -> ShardKVError { ShardKVError(.aborted, "the lock is lost: \(cause)") }
+
+    func acquire(wait: Duration?) async throws(ShardKVError) -> HeldLock {
+        let end = wait.map { ContinuousClock.now + $0 }
+        var (ticket, retries, mayOwn) = (0 as UInt64, Retries(), false)
+        do throws(ShardKVError) {
+            while true {
+                let sent = ContinuousClock.now
+                let left = end.map { max(.zero, min(Self.longestWait, $0 - sent)) } ?? Self.longestWait
+                let claim = LockClaim(key: key, owner: owner, ttl: ttl, wait: left, ticket: ticket)
+                let outcome: LockClaim.Outcome
+                do { outcome = try await store.claim(claim, options: CallOptions(durability: durability)) } catch {
+                    mayOwn = mayOwn || error.isIndeterminate
+                    // A cluster that has never answered may be the wrong one.
+                    guard ticket != 0 || mayOwn else { throw error }
+                    try await retries.pause(after: error, until: end)
+                    continue
+                }
+                switch outcome {
+                case .granted(let token):
+                    mayOwn = true
+                    if let lock = try await confirm(token, sent: sent) { return lock }
+                case .refused(let other, let place):
+                    ticket = place
+                    guard let end, .now >= end else { continue }
+                    let name = String(decoding: other.prefix(64), as: UTF8.self)
+                    throw ShardKVError(.deadlineExceeded, "the lock has another owner: \(name)")
+                }
+            }
+        } catch {
+            if mayOwn { _ = await release() }
+            throw error
+        }
+    }
+
+    /// After a long wait the holder cannot know when the lock became its own, so it renews the lock first.
+    /// - Returns: nil = the caller must ask for the lock again.
+    private func confirm(_ token: Entry.Version, sent: ContinuousClock.Instant) async throws(ShardKVError) -> HeldLock?
+    {
+        if .now < sent + renewalInterval { return HeldLock(token: token, end: sent + usable) }
+        let renewed = ContinuousClock.now
+        do { guard try await renew(timeout: nil) else { return nil } } catch {
+            if error.isTemporary { return nil }
+            throw error
+        }
+        let lock = HeldLock(token: token, end: renewed + usable)
+        guard lock.isHeld else { throw lost("a call took longer than its TTL of \(ttl); raise the TTL") }
+        return lock
+    }
+
+    /// Renews the lock until it is lost, or the task is cancelled.
+    /// - Returns: why it is lost; nil = the task was cancelled.
+    func keep(_ lock: HeldLock) async -> ShardKVError? {
+        var (retries, cause) = (Retries(), Self.notRenewed)
+        while true {
+            do { try await Task.sleep(until: lock.heldUntil - usable + renewalInterval) } catch { return nil }
+            let sent = ContinuousClock.now
+            guard sent < lock.heldUntil else { return lost(cause) }
+            do {
+                guard try await renew(timeout: min(lock.heldUntil - sent, Self.longestWait)) else {
+                    lock.giveUp()
+                    return lost(Self.notOwner)
+                }
+                lock.extend(until: sent + usable)
+                retries = Retries()
+            } catch {
+                // Whatever the error is, the lock is held until its time is over.
+                cause = "it could not be renewed: \(error)"
+                try? await retries.pause(after: ShardKVError(.unavailable, cause), until: lock.heldUntil)
+            }
+        }
+    }
+
+    /// Also in a cancelled task. A lock that cannot be released expires.
+    /// - Returns: whether the caller was the owner; nil = unknown.
+    func release() async -> Bool? {
+        await Task { try? await store.delete(key, if: .value(owner), durability: durability) }.value
+    }
+
+    private func renew(timeout: Duration?) async throws(ShardKVError) -> Bool {
+        try await store.touch(key, ttl: ttl, if: .value(owner), durability: durability, timeout: timeout)
+    }
+}

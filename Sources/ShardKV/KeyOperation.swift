@@ -1,0 +1,144 @@
+/// One operation on one key, alone or as a step of a ``Transaction``.
+public struct KeyOperation: Hashable, Sendable {
+    /// What an operation does. A `ttl` is above zero, in whole milliseconds (a part of one counts as one); nil = for
+    /// ever.
+    public enum Action: Hashable, Sendable {
+        /// Reads the key. Only in a transaction.
+        case get
+        /// Stores a value. With `keepsTTL`, `ttl` counts only for a key without a value.
+        case set([UInt8], ttl: Duration?, keepsTTL: Bool)
+        /// Removes the value.
+        case delete
+        /// Adds to a counter, unless the sum would pass the limit. `ttl` counts only for a new counter.
+        case increment(by: Int64, limit: Int64?, ttl: Duration?)
+        /// Gives a value a new time to live.
+        case touch(ttl: Duration?)
+    }
+
+    /// The key: 1 byte to 64 KiB.
+    public var key: [UInt8]
+    /// What to do with it.
+    public var action: Action
+    /// What has to be in place. A get and an increment take none.
+    public var condition = WriteOptions.Condition.none
+    /// Whether the result has the value that the key had before. It may have 1 MiB. An increment returns none.
+    public var returnsValue = false
+    /// Whether the result of a set has the new version. The replicating client needs false.
+    public var returnsVersion = true
+
+    /// Reads a key in a transaction.
+    public static func get(_ key: some ByteRepresentable) -> KeyOperation {
+        KeyOperation(key: key.bytes, action: .get, returnsValue: true)
+    }
+
+    /// Stores a value.
+    public static func set(
+        _ key: some ByteRepresentable,
+        _ value: some ByteRepresentable,
+        ttl: Duration? = nil,
+        keepsTTL: Bool = false,
+        if condition: WriteOptions.Condition = .none,
+        returnsValue: Bool = false
+    ) -> KeyOperation {
+        let action = Action.set(value.bytes, ttl: ttl, keepsTTL: keepsTTL)
+        return KeyOperation(key: key.bytes, action: action, condition: condition, returnsValue: returnsValue)
+    }
+
+    /// Removes a key's value.
+    public static func delete(
+        _ key: some ByteRepresentable,
+        if condition: WriteOptions.Condition = .none,
+        returnsValue: Bool = false
+    ) -> KeyOperation {
+        KeyOperation(key: key.bytes, action: .delete, condition: condition, returnsValue: returnsValue)
+    }
+
+    /// Adds to a counter. With a `limit`, the counter stays as it is if the sum would be above the limit; with a
+    /// negative amount, below it.
+    public static func increment(
+        _ key: some ByteRepresentable,
+        by amount: Int64 = 1,
+        limit: Int64? = nil,
+        ttl: Duration? = nil
+    ) -> KeyOperation {
+        KeyOperation(key: key.bytes, action: .increment(by: amount, limit: limit, ttl: ttl))
+    }
+
+    /// Gives a key's value a new time to live. A key without a value stays without one.
+    public static func touch(
+        _ key: some ByteRepresentable,
+        ttl: Duration?,
+        if condition: WriteOptions.Condition = .none,
+        returnsValue: Bool = false
+    ) -> KeyOperation {
+        KeyOperation(key: key.bytes, action: .touch(ttl: ttl), condition: condition, returnsValue: returnsValue)
+    }
+
+    /// A set that asks for nothing, so that the client may replicate it.
+    static func plainSet(_ key: [UInt8], _ value: [UInt8], ttl: Duration?) -> KeyOperation {
+        KeyOperation(key: key, action: .set(value, ttl: ttl, keepsTTL: false), returnsVersion: false)
+    }
+}
+
+extension KeyOperation {
+    package func check(isInTransaction: Bool = false) throws(ShardKVError) {
+        try condition.check()
+        if key.isEmpty { throw ShardKVError(.invalidArgument, "the key is empty") }
+        switch action {
+        case .get where !isInTransaction:
+            throw ShardKVError(.invalidArgument, "a get is an operation only in a transaction; call get(_:) instead")
+        case .get where condition != .none, .increment where condition != .none:
+            throw ShardKVError(.invalidArgument, "a get or an increment takes no condition; use a transaction's checks")
+        case .set(_, let ttl, _), .increment(_, _, let ttl), .touch(let ttl): try Self.check(ttl: ttl)
+        case .get, .delete: break
+        }
+    }
+
+    /// On the wire a TTL of 0 means "never expires".
+    package static func check(ttl: Duration?) throws(ShardKVError) {
+        if let ttl, ttl <= .zero {
+            throw ShardKVError(.invalidArgument, "the TTL must be above 0, not \(ttl); without one a value stays")
+        }
+    }
+}
+
+extension WriteOptions.Condition {
+    func check() throws(ShardKVError) {
+        if self == .version(0) { throw ShardKVError(.invalidArgument, "no value has the version 0") }
+    }
+}
+
+extension KeyOperation {
+    /// What became of an operation.
+    public struct Outcome: Hashable, Sendable {
+        /// The condition did not hold, or the counter's limit refused. Nothing has changed.
+        public var isRefused: Bool
+        /// The key had a value before. A set says so only with `returnsValue`.
+        public var wasFound: Bool
+        /// The value that the key had before. Nil if it had none, or without `returnsValue`.
+        public var value: [UInt8]?
+        /// The version of the key's value afterwards. Nil if it has none, or without `returnsVersion`.
+        public var version: Entry.Version?
+        /// After an increment: the counter.
+        public var counter: Int64
+        /// After an increment or a get: what is left of the time to live; nil = never expires.
+        public var ttl: Duration?
+
+        /// An outcome as a store returns it; for stores of your own.
+        public init(
+            isRefused: Bool = false,
+            wasFound: Bool = false,
+            value: [UInt8]? = nil,
+            version: Entry.Version? = nil,
+            counter: Int64 = 0,
+            ttl: Duration? = nil
+        ) {
+            self.isRefused = isRefused
+            self.wasFound = wasFound
+            self.value = value
+            self.version = version
+            self.counter = counter
+            self.ttl = ttl
+        }
+    }
+}

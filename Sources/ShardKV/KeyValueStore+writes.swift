@@ -1,0 +1,223 @@
+/// The writes of one key. Each is one call to the key's primary, and takes effect once.
+///
+/// In all of them, `ttl` is above zero, and nil = for ever. `durability` and `timeout` are nil = as the store is
+/// configured. A call that throws with `isIndeterminate` may have happened: read the key to learn it.
+extension KeyValueStore {
+    /// Stores a value, in place of the one before and its time to live. `set(_:_:options:)` also returns its version.
+    /// - Throws: INVALID_ARGUMENT for an empty key, a TTL that is not above zero, or a key or value that is too large;
+    ///   otherwise an error of a write, see ``ShardKVError``.
+    public func set(
+        _ key: some ByteRepresentable,
+        _ value: some ByteRepresentable,
+        ttl: Duration? = nil,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) {
+        _ = try await perform(.plainSet(key.bytes, value.bytes, ttl: ttl), durability, timeout)
+    }
+
+    /// Stores a value if a condition holds.
+    /// ```swift
+    /// // Changes a session, unless it has ended. Its time to live stays.
+    /// let version = try await store.set(id, cart, options: WriteOptions(keepsTTL: true, if: .present))
+    /// ```
+    /// - Returns: the new entry's version; nil = the condition did not hold, and nothing has changed.
+    /// - Throws: INVALID_ARGUMENT for the version 0; otherwise as `set` without a condition.
+    public func set(
+        _ key: some ByteRepresentable,
+        _ value: some ByteRepresentable,
+        options: WriteOptions
+    ) async throws(ShardKVError) -> Entry.Version? {
+        let set = KeyOperation.set(key, value, ttl: options.ttl, keepsTTL: options.keepsTTL, if: options.condition)
+        let result = try await perform(set, options.durability, options.timeout)
+        return result.isRefused ? nil : result.version
+    }
+
+    /// Stores a value if the key has none.
+    /// - Returns: the new entry's version; nil = the key has a value.
+    /// - Throws: as `set`.
+    public func setIfAbsent(
+        _ key: some ByteRepresentable,
+        _ value: some ByteRepresentable,
+        ttl: Duration? = nil,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> Entry.Version? {
+        try await set(
+            key,
+            value,
+            options: WriteOptions(ttl: ttl, if: .absent, durability: durability, timeout: timeout)
+        )
+    }
+
+    /// Stores a value if nobody has written the key since `version`.
+    /// - Returns: the new entry's version; nil = another version is in place, or none.
+    /// - Throws: INVALID_ARGUMENT for the version 0; otherwise as `set` without a condition.
+    public func set(
+        _ key: some ByteRepresentable,
+        _ value: some ByteRepresentable,
+        ifVersion version: Entry.Version,
+        ttl: Duration? = nil,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> Entry.Version? {
+        let options = WriteOptions(ttl: ttl, if: .version(version), durability: durability, timeout: timeout)
+        return try await set(key, value, options: options)
+    }
+
+    /// Replaces a value if it is the expected one.
+    /// - Returns: false = the key has another value, or none.
+    /// - Throws: as `set`.
+    public func compareAndSet(
+        _ key: some ByteRepresentable,
+        expected: some ByteRepresentable,
+        new value: some ByteRepresentable,
+        ttl: Duration? = nil,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> Bool {
+        try await !perform(.set(key, value, ttl: ttl, if: .equals(expected)), durability, timeout).isRefused
+    }
+
+    /// Stores a value, and returns the one before.
+    /// ```swift
+    /// // An idempotency key: nil for the first caller, and the first caller's value for all others.
+    /// let earlier = try await store.getAndSet(key, receipt, ttl: .seconds(86_400), if: .absent)
+    /// ```
+    /// - Returns: the value that the key had, whether or not the condition held; nil = it had none.
+    /// - Throws: RESOURCE_EXHAUSTED if that value has more than 1 MiB, and then nothing is written; otherwise as `set`.
+    public func getAndSet(
+        _ key: some ByteRepresentable,
+        _ value: some ByteRepresentable,
+        ttl: Duration? = nil,
+        keepsTTL: Bool = false,
+        if condition: WriteOptions.Condition = .none,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> [UInt8]? {
+        let set = KeyOperation.set(key, value, ttl: ttl, keepsTTL: keepsTTL, if: condition, returnsValue: true)
+        return try await perform(set, durability, timeout).value
+    }
+
+    /// Removes a key's value. Of concurrent callers, only one gets true.
+    /// - Returns: whether it removed a value. False = the key had none, or the condition did not hold.
+    /// - Throws: INVALID_ARGUMENT for an empty or too large key, or the version 0; otherwise an error of a write, see
+    ///   ``ShardKVError``.
+    @discardableResult
+    public func delete(
+        _ key: some ByteRepresentable,
+        if condition: WriteOptions.Condition = .none,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> Bool {
+        let result = try await perform(.delete(key, if: condition), durability, timeout)
+        return result.wasFound && !result.isRefused
+    }
+
+    /// Removes a key's value if nobody has written the key since `version`.
+    /// - Returns: false = another version is in place, or none.
+    /// - Throws: as `delete`.
+    public func delete(
+        _ key: some ByteRepresentable,
+        ifVersion version: Entry.Version,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> Bool {
+        try await !perform(.delete(key, if: .version(version)), durability, timeout).isRefused
+    }
+
+    /// Removes a key's value, and returns it. Of concurrent callers, only one gets it.
+    /// - Throws: RESOURCE_EXHAUSTED if the value has more than 1 MiB, and then it stays; otherwise as `delete`.
+    public func getAndDelete(
+        _ key: some ByteRepresentable,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> [UInt8]? {
+        try await perform(.delete(key, returnsValue: true), durability, timeout).value
+    }
+
+    /// Gives a key's value a new time to live, and so a new version. It never revives a key.
+    /// - Returns: false = the key has no value, or the condition did not hold.
+    /// - Throws: as `set`.
+    @discardableResult
+    public func touch(
+        _ key: some ByteRepresentable,
+        ttl: Duration?,
+        if condition: WriteOptions.Condition = .none,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> Bool {
+        let result = try await perform(.touch(key, ttl: ttl, if: condition), durability, timeout)
+        return result.wasFound && !result.isRefused
+    }
+
+    /// Returns a key's value, and gives it a new time to live.
+    /// ```swift
+    /// // A sliding session: it ends 30 minutes after its last use, and a logout is final.
+    /// guard let session = try await store.getAndTouch(id, ttl: .seconds(1800)) else { return login() }
+    /// ```
+    /// - Throws: RESOURCE_EXHAUSTED if the value has more than 1 MiB; otherwise as `set`.
+    public func getAndTouch(
+        _ key: some ByteRepresentable,
+        ttl: Duration?,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> [UInt8]? {
+        try await perform(.touch(key, ttl: ttl, returnsValue: true), durability, timeout).value
+    }
+
+    /// `getAndTouch` for text, `Data`, or a type of your own.
+    /// - Throws: FAILED_PRECONDITION if the value stands for nothing of this type; otherwise as `getAndTouch`.
+    public func getAndTouch<Value: ByteRepresentable>(
+        _ key: some ByteRepresentable,
+        as type: Value.Type,
+        ttl: Duration?,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> Value? {
+        try Value.decode(await getAndTouch(key, ttl: ttl, durability: durability, timeout: timeout))
+    }
+
+    /// Adds to a counter: a whole number of 64 bits in decimal text. A key without a value counts as 0.
+    ///
+    /// `ttl` counts only for a new counter. One that exists keeps its time to live.
+    /// - Returns: the sum.
+    /// - Throws: FAILED_PRECONDITION if the value is not such a number, OUT_OF_RANGE if the sum is not; otherwise as
+    ///   `set`.
+    @discardableResult
+    public func increment(
+        _ key: some ByteRepresentable,
+        by amount: Int64 = 1,
+        ttl: Duration? = nil,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> Int64 {
+        try await perform(.increment(key, by: amount, ttl: ttl), durability, timeout).counter
+    }
+
+    /// Adds to a counter, unless the sum would be above `limit`; with a negative amount, below it.
+    /// ```swift
+    /// let quota = try await store.increment("calls:eve", limit: 100, ttl: .seconds(60))
+    /// if quota.isRefused { return tooManyRequests(retryAfter: quota.ttl) }
+    /// ```
+    /// - Returns: whether the limit refused, the counter afterwards, and what is left of its time to live.
+    /// - Throws: as `increment` without a limit.
+    public func increment(
+        _ key: some ByteRepresentable,
+        by amount: Int64 = 1,
+        limit: Int64,
+        ttl: Duration? = nil,
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> KeyOperation.Outcome {
+        try await perform(.increment(key, by: amount, limit: limit, ttl: ttl), durability, timeout)
+    }
+
+    private func perform(
+        _ operation: KeyOperation,
+        _ durability: WriteOptions.Durability?,
+        _ timeout: Duration?
+    ) async throws(ShardKVError) -> KeyOperation.Outcome {
+        try await perform(operation, options: CallOptions(durability: durability, timeout: timeout))
+    }
+}

@@ -1,0 +1,107 @@
+/// Checks of several keys, and then operations, all as one step. It is whole or absent after any crash.
+///
+/// All keys must be of one shard. Give them the same `{tag}`, in a shard map with `"hashTags": true`.
+public struct Transaction: Hashable, Sendable {
+    /// What must hold of one key.
+    public struct Check: Hashable, Sendable {
+        /// The key.
+        public var key: [UInt8]
+        /// Not `none`.
+        public var condition: WriteOptions.Condition
+
+        /// A check of any condition.
+        public init(_ key: some ByteRepresentable, _ condition: WriteOptions.Condition) {
+            self.key = key.bytes
+            self.condition = condition
+        }
+
+        /// The key has no value.
+        public static func absent(_ key: some ByteRepresentable) -> Check { Check(key, .absent) }
+
+        /// The key has a value.
+        public static func present(_ key: some ByteRepresentable) -> Check { Check(key, .present) }
+
+        /// The key has a value of this version.
+        public static func version(of key: some ByteRepresentable, is version: Entry.Version) -> Check {
+            Check(key, .version(version))
+        }
+
+        /// The key has this value.
+        public static func value(of key: some ByteRepresentable, is value: some ByteRepresentable) -> Check {
+            Check(key, .equals(value))
+        }
+    }
+
+    /// What became of a transaction.
+    public struct Outcome: Hashable, Sendable {
+        /// All checks held, so the operations of `then` ran. False = those of `otherwise` did.
+        public var succeeded: Bool
+        /// One for each operation that ran, in order.
+        public var results: [KeyOperation.Outcome]
+
+        /// An outcome as a store returns it; for stores of your own.
+        public init(succeeded: Bool, results: [KeyOperation.Outcome]) {
+            self.succeeded = succeeded
+            self.results = results
+        }
+    }
+
+    private static let maxItems = 128
+
+    /// At most 128.
+    public var checks: [Check]
+    /// They run if all checks hold; at most 128. Each sees what those before it wrote.
+    public var then: [KeyOperation]
+    /// They run if a check fails; at most 128.
+    public var otherwise: [KeyOperation]
+
+    /// A transaction with these parts.
+    public init(if checks: [Check] = [], then: [KeyOperation] = [], otherwise: [KeyOperation] = []) {
+        self.checks = checks
+        self.then = then
+        self.otherwise = otherwise
+    }
+
+    package var keys: [[UInt8]] { checks.map(\.key) + (then + otherwise).map(\.key) }
+
+    package func check() throws(ShardKVError) {
+        let longest = max(checks.count, then.count, otherwise.count)
+        if longest == 0 { throw ShardKVError(.invalidArgument, "the transaction is empty; give it an operation") }
+        guard longest <= Self.maxItems else {
+            let message = "transaction too large: a list has \(longest) items (limit \(Self.maxItems)); split it"
+            throw ShardKVError(.invalidArgument, message)
+        }
+        for check in checks {
+            try check.condition.check()
+            if check.key.isEmpty { throw ShardKVError(.invalidArgument, "the key is empty") }
+            if check.condition == .none { throw ShardKVError(.invalidArgument, "a check needs a condition") }
+        }
+        for operation in then + otherwise { try operation.check(isInTransaction: true) }
+    }
+}
+
+extension KeyValueStore {
+    /// Checks conditions, and then runs operations, all as one step. See ``Transaction``.
+    /// ```swift
+    /// let outcome = try await store.transact(
+    ///     if: [.absent("{eve}:order:17")],
+    ///     then: [.set("{eve}:order:17", order), .increment("{eve}:orders")],
+    ///     otherwise: [.get("{eve}:order:17")]
+    /// )
+    /// ```
+    /// An operation that its own condition or limit refuses does not stop the others. If one is an error, nothing is
+    /// written.
+    /// - Throws: INVALID_ARGUMENT, which shows the tags, for keys of different shards; RESOURCE_EXHAUSTED if the results
+    ///   have more than 1 MiB of values; otherwise as the operations do alone.
+    @discardableResult
+    public func transact(
+        if checks: [Transaction.Check] = [],
+        then: [KeyOperation],
+        otherwise: [KeyOperation] = [],
+        durability: WriteOptions.Durability? = nil,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> Transaction.Outcome {
+        let transaction = Transaction(if: checks, then: then, otherwise: otherwise)
+        return try await commit(transaction, options: CallOptions(durability: durability, timeout: timeout))
+    }
+}

@@ -1,0 +1,186 @@
+internal import KVCore
+internal import KVWire
+
+// The library's values as the messages of kv.proto, and back.
+
+extension Duration? {
+    /// A time to live in milliseconds; 0 = never expires.
+    var onWire: Int64 { self?.signedMilliseconds ?? 0 }
+
+    fileprivate init(onWire milliseconds: Int64) { self = milliseconds == 0 ? nil : .milliseconds(milliseconds) }
+}
+
+extension DurabilityLevel {
+    init(_ level: WriteOptions.Durability?) {
+        switch level {
+        case nil: self = .ofServer
+        case .memory: self = .memory
+        case .logged: self = .logged
+        case .durable: self = .durable
+        }
+    }
+}
+
+extension WriteCondition {
+    fileprivate init?(_ condition: WriteOptions.Condition) {
+        switch condition {
+        case .none: return nil
+        case .absent: self = .absent
+        case .present: self = .present
+        case .version(let version): self = .version(Version(rawValue: version))
+        case .value(let value): self = .value(value)
+        }
+    }
+}
+
+extension GetRequest {
+    init(_ key: [UInt8], _ options: ReadOptions, withMetadata: Bool = false) {
+        self.init(
+            key: key,
+            withMetadata: withMetadata,
+            metadataOnly: options.omitsValue,
+            staleAllowed: options.staleAllowed
+        )
+    }
+}
+
+extension Entry {
+    init?(_ response: GetResponse) {
+        guard response.wasFound else { return nil }
+        self.init(response.value, response.ttlMillisecondsRemaining, response.version)
+    }
+
+    fileprivate init(_ value: [UInt8], _ ttlMilliseconds: Int64, _ version: KVCore.Version) {
+        self.init(value: value, ttl: Duration?(onWire: ttlMilliseconds), version: version.rawValue)
+    }
+}
+
+extension KeyOperation {
+    /// The request for this operation alone.
+    func mutation(_ durability: DurabilityLevel) throws(ShardKVError) -> any MutationRequest {
+        try check()
+        var mutation: any MutationRequest =
+            switch request {
+            case .set(let set): set
+            case .delete(let delete): delete
+            case .increment(let increment): increment
+            case .touch(let touch): touch
+            case .get: preconditionFailure("`check` refuses a get")
+            }
+        mutation.durability = durability
+        return mutation
+    }
+
+    fileprivate var request: TransactRequest.Operation.Request {
+        let condition = WriteCondition(condition)
+        switch action {
+        case .get: return .get(GetRequest(key: key, withMetadata: true, metadataOnly: !returnsValue))
+        case .set(let value, let ttl, let keepsTTL):
+            var set = SetRequest(key: key, value: value, ttlMilliseconds: ttl.onWire, condition: condition)
+            (set.withVersion, set.withOldValue, set.keepTTL) = (returnsVersion, returnsValue, keepsTTL)
+            return .set(set)
+        case .delete: return .delete(DeleteRequest(key: key, condition: condition, withOldValue: returnsValue))
+        case .increment(let amount, let limit, let ttl):
+            return .increment(IncrementRequest(key: key, amount: amount, ttlMilliseconds: ttl.onWire, limit: limit))
+        case .touch(let ttl):
+            return .touch(
+                TouchRequest(key: key, withValue: returnsValue, ttlMilliseconds: ttl.onWire, condition: condition)
+            )
+        }
+    }
+}
+
+extension KeyOperation.Outcome {
+    init(_ response: MutationResponse, of operation: KeyOperation) {
+        self.init(
+            isRefused: response.isConditionFailed,
+            wasFound: response.wasFound,
+            value: operation.returnsValue && response.wasFound ? response.value : nil,
+            version: response.version.isNone ? nil : response.version.rawValue,
+            counter: response.counter,
+            ttl: Duration?(onWire: response.ttlMillisecondsRemaining)
+        )
+    }
+}
+
+extension TransactRequest {
+    init(_ transaction: Transaction, _ durability: DurabilityLevel) throws(ShardKVError) {
+        try transaction.check()
+        self.init(
+            checks: transaction.checks.map { Check(key: $0.key, condition: WriteCondition($0.condition)) },
+            then: transaction.then.map { Operation(request: $0.request) },
+            otherwise: transaction.otherwise.map { Operation(request: $0.request) },
+            durability: durability
+        )
+    }
+}
+
+extension Transaction.Outcome {
+    init(_ response: MutationResponse, of transaction: Transaction) throws(ShardKVError) {
+        let operations = response.isConditionFailed ? transaction.otherwise : transaction.then
+        guard response.results.count == operations.count else {
+            let message = "the server returned \(response.results.count) results for \(operations.count) operations"
+            throw ShardKVError(.internal, message, isIndeterminate: true)
+        }
+        let results = zip(response.results, operations).map { KeyOperation.Outcome($0, of: $1) }
+        self.init(succeeded: !response.isConditionFailed, results: results)
+    }
+}
+
+extension LockRequest {
+    init(_ claim: LockClaim, _ durability: DurabilityLevel) {
+        self.init(
+            key: claim.key,
+            owner: claim.owner,
+            ttlMilliseconds: claim.ttl.signedMilliseconds,
+            durability: durability,
+            waitMilliseconds: Int(clamping: claim.wait.milliseconds),
+            ticket: claim.ticket
+        )
+    }
+}
+
+extension LockClaim.Outcome {
+    init(_ response: MutationResponse) {
+        self =
+            response.isConditionFailed
+            ? .refused(owner: response.value, ticket: response.ticket) : .granted(token: response.version.rawValue)
+    }
+}
+
+extension ScanRequest {
+    init(_ position: Scan.Position) {
+        self.init(prefix: position.prefix, pageToken: position.token, keysOnly: !position.withValues)
+    }
+}
+
+extension Scan.Page {
+    init(_ response: ScanResponse, of position: Scan.Position) {
+        var next = position
+        (next.token, next.shard) = (response.nextPageToken, response.nextShard)
+        let items = response.items.map { item in
+            let entry = Entry(item.value, item.ttlMillisecondsRemaining, item.version)
+            return Scan.Item(key: item.key, entry: entry, valueBytes: max(item.valueBytes, item.value.count))
+        }
+        self.init(items: items, next: next.token.isEmpty ? nil : next)
+    }
+}
+
+extension WatchRequest {
+    init(_ position: Watch.Position) {
+        self.init(key: position.key, isPrefix: position.isPrefix, cursor: position.cursor, waitMilliseconds: 20_000)
+        guard cursor.isEmpty else { return }
+        withExisting = position.start == .existing
+        if case .after(let version) = position.start { after = Version(rawValue: version) }
+    }
+}
+
+extension Watch.Batch {
+    init(_ response: WatchResponse) {
+        let events = response.changes.map { change -> Watch.Event in
+            if change.deleted { return .deleted(key: change.key, version: change.version.rawValue) }
+            return .set(key: change.key, Entry(change.value, change.ttlMillisecondsRemaining, change.version))
+        }
+        self.init(events: response.beginAgain ? [.reset] : events, cursor: response.cursor)
+    }
+}

@@ -1,0 +1,43 @@
+import ArgumentParser
+import ShardKV
+
+struct KeysCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "keys",
+        abstract: "List the keys of the cluster, or those with a prefix.",
+        discussion: """
+            One key a line, in no order, and in quotes where the shell would need them. A key that is there all the time \
+            comes at least once; after a failover or a move it may come again.
+
+            EXAMPLES
+              shardkv keys session: | wc -l
+              shardkv keys --sizes | sort -rn | head     # the largest values
+            """
+    )
+
+    private static let bufferBytes = 16 << 10
+
+    @Argument(help: "Only the keys that begin with this. It is no pattern: * has no special meaning.")
+    var prefix: String?
+
+    @Flag(help: "Print the size of each value in bytes, and a tab, before its key.")
+    var sizes = false
+
+    @OptionGroup var options: ClientOptions
+
+    func run() async throws {
+        try await options.withAccess { access in
+            var (lines, isEmpty) = ([UInt8](), true)
+            for try await item in try access.keys(withPrefix: RawArgument.bytes(of: prefix ?? "")) {
+                isEmpty = false
+                if sizes { lines += "\(item.valueBytes)\t".utf8 }
+                lines += Quoting.reply(item.key) + [UInt8(ascii: "\n")]
+                guard lines.count >= Self.bufferBytes else { continue }
+                try StandardStream.output.write(lines)
+                lines = []
+            }
+            try StandardStream.output.write(lines)
+            if isEmpty, prefix?.last == "*" { StandardStream.note("a prefix is no pattern: leave out the *") }
+        }
+    }
+}

@@ -1,0 +1,26 @@
+import ArgumentParser
+import ShardKV
+
+struct TTLCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "ttl",
+        abstract: "Print what is left of a key's TTL.",
+        discussion: """
+            It prints a duration such as 1500ms, or none. Exit code 1, and no output, if the key has no value.
+
+            EXAMPLES
+              shardkv ttl session:17
+            """
+    )
+
+    @Argument(help: "The key.")
+    var key: String
+
+    @OptionGroup var options: ClientOptions
+
+    func run() async throws {
+        let ttl = try await options.withAccess { try await $0.ttl(of: RawArgument.bytes(of: key)) }
+        guard let ttl else { throw CommandFailure.notFound }
+        try StandardStream.output.write("\(ttl)\n")
+    }
+}

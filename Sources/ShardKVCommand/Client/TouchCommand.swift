@@ -1,0 +1,35 @@
+import ArgumentParser
+import ShardKV
+
+struct TouchCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "touch",
+        abstract: "Give a key's value a new TTL.",
+        discussion: """
+            It never revives a key. Exit code 1 if the key has no value, or if a condition does not hold.
+
+            EXAMPLES
+              shardkv touch session:17 30m
+              shardkv touch greeting none
+            """
+    )
+
+    @Argument(help: "The key.")
+    var key: String
+
+    @Argument(help: "The TTL with its unit: 250ms, 60s, 7d; or none.")
+    var ttl: TimeToLive
+
+    @OptionGroup var conditions: ConditionOptions
+
+    @OptionGroup var durability: DurabilityOption
+
+    @OptionGroup var options: ClientOptions
+
+    func run() async throws {
+        let touch = KeyOperation.touch(RawArgument.bytes(of: key), ttl: ttl.duration, if: conditions.condition)
+        let result = try await options.withAccess(durability.apply) { try await $0.perform(touch) }
+        if result.isRefused { throw CommandFailure.conditionFailed }
+        if !result.wasFound { throw CommandFailure("nothing has changed: the key has no value", exitCode: 1) }
+    }
+}

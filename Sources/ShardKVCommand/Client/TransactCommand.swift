@@ -1,0 +1,52 @@
+import ArgumentParser
+import ShardKV
+
+struct TransactCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "transact",
+        abstract: "Check conditions and run commands on several keys, as one step.",
+        usage:
+            "shardkv transact [if <key> <test> [and …]] [then <command> [and …]] [else <command> [and …]] [<options>]",
+        discussion: """
+            A test is absent, present, value VALUE, or version NUMBER. The commands are those of 'shardkv shell' that work \
+            on one key: get, set, add, getset, delete, getdelete, touch, gettouch and incr. Each prints a line. All keys \
+            must be of one shard: give them the same {tag}. Exit code 1 if a test failed, so that the commands after \
+            else ran.
+
+            EXAMPLES
+              shardkv transact then incr {bank}eve -30 and incr {bank}bob 30
+              shardkv transact if {eve}order absent then set {eve}order book 1d and incr {eve}orders else get {eve}order
+            """
+    )
+
+    // Parse a negative number as a word, not as an option.
+    @Argument(parsing: .allUnrecognized, help: "The transaction.")
+    var words: [String] = []
+
+    @OptionGroup var durability: DurabilityOption
+
+    @OptionGroup var options: ClientOptions
+
+    func validate() throws { _ = try transaction() }
+
+    private func transaction() throws -> Transaction {
+        let terminator = words.firstIndex(of: "--") ?? words.endIndex
+        // An option that is misspelled must not become a key or a value.
+        for word in words[..<terminator] where word.hasPrefix("--") {
+            throw UsageAdvice.unknownOption(word, of: Self.self)
+        }
+        var words = ShellWords((words[..<terminator] + words[terminator...].dropFirst()).map(RawArgument.bytes))
+        do {
+            let transaction = try words.transaction()
+            try words.end()
+            return transaction
+        } catch { throw ValidationError(error.message) }
+    }
+
+    func run() async throws {
+        let transaction = try transaction()
+        let outcome = try await options.withAccess(durability.apply) { try await $0.commit(transaction) }
+        try StandardStream.output.writeReply(transaction.replies(outcome).dropFirst().flatMap { Quoting.line([$0]) })
+        if !outcome.succeeded { throw CommandFailure("", exitCode: 1) }
+    }
+}

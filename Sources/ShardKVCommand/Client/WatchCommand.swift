@@ -1,0 +1,68 @@
+import ArgumentParser
+import ShardKV
+
+struct WatchCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "watch",
+        abstract: "Print the changes of a key, or of all keys with a prefix.",
+        discussion: """
+            Each change is a line: 'set KEY VALUE', or 'delete KEY' for a key that was deleted or has expired. Keys and \
+            values are quoted as in the shell. The changes of a key come in order and arrive at its newest state, but may \
+            skip states between. The line 'reset' means that deletes may have been missed: forget all, and the values \
+            that are there follow. The watch goes on through failovers and moves.
+
+            EXAMPLES
+              shardkv watch config --existing
+              shardkv watch --prefix session:
+              shardkv watch job:17 --count 1     # waits for one change
+            """
+    )
+
+    @Argument(help: "The key.")
+    var key: String?
+
+    @Option(help: "Watch all keys that begin with this; '' = all keys.")
+    var prefix: String?
+
+    @Flag(help: "First print the values that are there.")
+    var existing = false
+
+    @Option(help: ArgumentHelp("Begin after this version; see get --show-version.", valueName: "version"))
+    var after: Entry.Version?
+
+    @Option(help: "End after this many lines.")
+    var count: Int?
+
+    @Flag(help: "End each line with the change's version.")
+    var showVersion = false
+
+    @OptionGroup var options: ClientOptions
+
+    func validate() throws {
+        if (key == nil) == (prefix == nil) { throw ValidationError("Give either <key> or --prefix") }
+        if existing, after != nil { throw ValidationError("Give either --existing or --after") }
+        if let count, count < 1 { throw ValidationError("--count must be above 0") }
+    }
+
+    func run() async throws {
+        let start = after.map(Watch.Start.after) ?? (existing ? .existing : .now)
+        let bytes = RawArgument.bytes(of: key ?? prefix ?? "")
+        try await options.withAccess({ $0.timeout = options.readTimeout }) { access in
+            let store = try access.store
+            let watch = try await key == nil ? store.watch(prefix: bytes, from: start) : store.watch(bytes, from: start)
+            for try await event in watch.prefix(count ?? .max) { try StandardStream.output.write(line(event)) }
+        }
+    }
+
+    private func line(_ event: Watch.Event) -> [UInt8] {
+        let (words, version): ([[UInt8]], Entry.Version?) =
+            switch event {
+            case .set(let key, let entry):
+                (["set".bytes, Quoting.reply(key), Quoting.reply(entry.value)], entry.version)
+            case .deleted(let key, let version): (["delete".bytes, Quoting.reply(key)], version)
+            case .reset: (["reset".bytes], nil)
+            }
+        guard showVersion, let version else { return Quoting.line(words) }
+        return Quoting.line(words + ["\(version)".bytes])
+    }
+}

@@ -1,0 +1,90 @@
+import ArgumentParser
+import Dispatch
+import Glibc
+import ShardKV
+import Synchronization
+
+struct LockCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "lock",
+        abstract: "Run a command while holding a lock.",
+        usage: "shardkv lock <name> [--ttl <ttl>] [--wait <wait>] [<options>] -- <command> …",
+        discussion: """
+            It waits for its turn, renews the lock while the command runs, and releases it. The command finds the fencing \
+            token in SHARDKV_LOCK_TOKEN. If the lock is lost, the command gets SIGTERM, and SIGKILL a tenth of the TTL \
+            later. If shardkv is killed, so is the command. These signals also reach the command's children, unless \
+            standard input is a terminal.
+
+            EXIT CODE
+              That of the command · 75 the wait is over · 76 the lock was lost · 127 the command cannot be run · 2 \
+            another error
+
+            EXAMPLES
+              shardkv lock migration -- ./migrate.sh
+              shardkv lock nightly-report --wait 0 -- make report     # only one machine runs it
+            """
+    )
+
+    @Argument(help: "The lock's key.")
+    var name: String
+
+    @Argument(parsing: .postTerminator, help: "The program, and its arguments.")
+    var command: [String] = []
+
+    @Option(help: "How long the lock outlives a holder that dies.")
+    var ttl = Duration.seconds(10)
+
+    @Option(help: "How long to wait for the lock: 0, 30s, 5m. (default: for ever)")
+    var wait: Duration?
+
+    @OptionGroup var durability: DurabilityOption
+
+    @OptionGroup var options: ClientOptions
+
+    func validate() throws {
+        if command.isEmpty { throw ValidationError("Give the command after --: shardkv lock NAME -- COMMAND") }
+        if ttl <= .zero { throw ValidationError("--ttl must be above 0") }
+    }
+
+    func run() async throws {
+        let program = LockedProgram(command.map(RawArgument.bytes), grace: ttl / 10)
+        let work = Task { [self] in try await hold(for: program) }
+        let interruption = Atomic<Int32>(0)
+        // A signal that is ignored, as under nohup, stays so.
+        let signals = [SIGINT, SIGTERM, SIGHUP].filter { unsafeBitCast(signal($0, SIG_IGN), to: Int.self) == 0 }
+        let sources = signals.map { number in
+            let source = DispatchSource.makeSignalSource(signal: number)
+            source.setEventHandler {
+                if program.forward(number) { return }
+                interruption.store(number, ordering: .relaxed)
+                work.cancel()
+            }
+            source.resume()
+            return source
+        }
+        defer { for source in sources { source.cancel() } }
+        let result = await work.result
+        let number = interruption.load(ordering: .relaxed)
+        let exitCode = number == 0 ? try result.get() : 128 + number
+        if exitCode != 0 { throw CommandFailure("", exitCode: exitCode) }
+    }
+
+    /// - Returns: the program's exit code.
+    private func hold(for program: LockedProgram) async throws -> Int32 {
+        let configure = { (configuration: inout ShardKVClient.Configuration) in
+            durability.apply(to: &configuration)
+            configuration.timeout = options.plainTimeout
+        }
+        return try await options.withAccess(configure) { access in
+            do {
+                return try await access.store.withLock(RawArgument.bytes(of: name), ttl: ttl, wait: wait) { lock in
+                    try await program.run(environment: ["SHARDKV_LOCK_TOKEN": "\(lock.token)"])
+                }
+            } catch let error as ShardKVError where error.replicaFailures.isEmpty {
+                if error.code == .aborted { throw CommandFailure(error.message, exitCode: 76) }
+                guard error.code == .deadlineExceeded, wait != nil else { throw error }
+                throw CommandFailure(error.message, exitCode: 75)
+            }
+        }
+    }
+}

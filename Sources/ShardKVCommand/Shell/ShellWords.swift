@@ -1,0 +1,134 @@
+import ShardKV
+
+/// Reads operations and transactions from words: those of a line of the shell, or the arguments of `shardkv transact`.
+///
+/// A key or a value is taken by its place, so it may be any word, also `and`.
+struct ShellWords {
+    private var rest: ArraySlice<[UInt8]>
+    /// The command that is being read. An error shows its form.
+    private var current = "transact"
+
+    init(_ words: [[UInt8]]) { rest = words[...] }
+
+    /// The next word, as the name of a command; nil = there is none.
+    mutating func command() -> String? {
+        guard let word = upcoming else { return nil }
+        rest.removeFirst()
+        current = word
+        return word
+    }
+
+    mutating func next() throws(ShellSyntaxError) -> [UInt8] {
+        guard let word = rest.popFirst() else { throw usage() }
+        return word
+    }
+
+    /// - Throws: if a word is left.
+    func end() throws(ShellSyntaxError) {
+        if let upcoming { throw usage("unexpected '\(upcoming)'") }
+    }
+
+    /// `[if KEY TEST [and …]] [then COMMAND [and …]] [else COMMAND [and …]]`
+    mutating func transaction() throws(ShellSyntaxError) -> Transaction {
+        var transaction = Transaction()
+        if take("if") {
+            repeat { transaction.checks.append(Transaction.Check(try next(), try test())) } while take("and")
+        }
+        if take("then") { transaction.then = try operations() }
+        if take("else") { transaction.otherwise = try operations() }
+        if transaction == Transaction() { throw usage() }
+        return transaction
+    }
+
+    /// Reads what follows the name of a command that works on one key.
+    mutating func operation(_ command: String) throws(ShellSyntaxError) -> KeyOperation {
+        let returnsValue = command.hasPrefix("get")
+        var operation: KeyOperation
+        switch command {
+        case "get": return .get(try next())
+        case "add": operation = .set(try next(), try next(), ttl: optionalTTL()?.duration, if: .absent)
+        case "set", "getset":
+            operation = .set(try next(), try next(), ttl: optionalTTL()?.duration, keepsTTL: take("keep-ttl"))
+        case "delete", "getdelete": operation = .delete(try next())
+        case "touch", "gettouch": operation = .touch(try next(), ttl: try ttl())
+        case "incr": return try increment()
+        default: throw unknown(command)
+        }
+        if command != "add", take("if") { operation.condition = try test() }
+        (operation.returnsValue, operation.returnsVersion) = (returnsValue, false)
+        return operation
+    }
+
+    private mutating func operations() throws(ShellSyntaxError) -> [KeyOperation] {
+        var operations: [KeyOperation] = []
+        repeat {
+            current = "transact"
+            guard let command = command() else { throw usage() }
+            operations.append(try operation(command))
+        } while take("and")
+        return operations
+    }
+
+    private mutating func increment() throws(ShellSyntaxError) -> KeyOperation {
+        let key = try next()
+        let amount: Int64 = (try? number()) ?? 1
+        var (ttl, limit): (Duration?, Int64?) = (nil, nil)
+        while true {
+            if take("ttl") {
+                ttl = try self.ttl()
+            } else if take("limit") {
+                limit = try number() as Int64
+            } else {
+                return .increment(key, by: amount, limit: limit, ttl: ttl)
+            }
+        }
+    }
+
+    private mutating func test() throws(ShellSyntaxError) -> WriteOptions.Condition {
+        if take("absent") { return .absent }
+        if take("present") { return .present }
+        if take("value") { return .value(try next()) }
+        if take("version") { return .version(try number()) }
+        throw usage("a test is absent, present, value VALUE, or version NUMBER")
+    }
+
+    private mutating func ttl() throws(ShellSyntaxError) -> Duration? {
+        guard let ttl = optionalTTL() else { throw usage("a TTL is 250ms, 60s, 7d, a number of milliseconds, or none") }
+        return ttl.duration
+    }
+
+    private mutating func optionalTTL() -> TimeToLive? {
+        guard let word = upcoming, let ttl = TimeToLive(milliseconds: word) ?? TimeToLive(argument: word) else {
+            return nil
+        }
+        rest.removeFirst()
+        return ttl
+    }
+
+    private mutating func number<Number: FixedWidthInteger>() throws(ShellSyntaxError) -> Number {
+        guard let number = upcoming.flatMap({ Number($0) }) else { throw usage("a whole number is missing") }
+        rest.removeFirst()
+        return number
+    }
+
+    /// The beginning of the next word, in lower case.
+    private var upcoming: String? { rest.first.map { String(decoding: $0.prefix(32), as: UTF8.self).lowercased() } }
+
+    private mutating func take(_ keyword: String) -> Bool {
+        guard upcoming == keyword else { return false }
+        rest.removeFirst()
+        return true
+    }
+
+    private func usage(_ fault: String? = nil) -> ShellSyntaxError {
+        let form = ShellRequest.commands.first { $0.usage.prefix { $0 != " " } == current }?.usage ?? current
+        return ShellSyntaxError(message: (fault.map { "\($0); " } ?? "") + "usage: \(form)")
+    }
+
+    private func unknown(_ command: String) -> ShellSyntaxError {
+        let names = ShellRequest.commands.map { String($0.usage.prefix { $0 != " " }) } + ["exit"]
+        if names.contains(command) { return ShellSyntaxError(message: "\(command) cannot be part of a transaction") }
+        let near = UsageAdvice.nearest(to: command, in: names)
+        return ShellSyntaxError(message: "unknown command; \(near.map { "did you mean \($0)?" } ?? "try help")")
+    }
+}

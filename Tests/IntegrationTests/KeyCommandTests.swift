@@ -1,0 +1,77 @@
+import Foundation
+import ShardKV
+import Testing
+
+extension ProcessTests {
+    /// The commands for counters, sessions, transactions, scans, watches and locks, as a script calls them.
+    @Suite(.serialized, .timeLimit(.minutes(5)))
+    struct KeyCommandTests {
+        private func start(_ words: [String], _ cluster: Cluster) throws -> RunningProcess {
+            let own = [words[0], "--timeout", "60s"] + words.dropFirst()
+            return try RunningProcess(own, environment: ["SHARDKV_URL": cluster.url])
+        }
+
+        @Test func eachCommandTellsWhatHappened() async throws {
+            let cluster = try await Cluster.withTags()
+            let steps: [(command: String, exitCode: Int32, output: String)] = [
+                ("touch s 1h", 1, ""), ("set s one --if-present", 1, ""), ("set s one --get", 0, ""),
+                ("ttl s", 0, "none\n"), ("get s --touch 7d", 0, "one"), ("set s two --keep-ttl --get", 0, "one"),
+                ("delete s --if-value one", 1, ""), ("delete s --get", 0, "two"), ("delete s --if-present", 1, ""),
+                ("ttl s", 1, ""), ("incr n 2 --limit 3", 0, "2\n"), ("incr n 2 --limit 3", 1, ""),
+                ("transact if {t}a absent then set {t}a abc and incr {t}n -5 else get {t}a", 0, "OK\n-5\n"),
+                ("transact if {t}a absent then delete {t}a else get {t}a", 1, "abc\n"),
+                ("transact then set a 1 and set b 2", 2, ""), ("keys {t}a --sizes", 0, "3\t{t}a\n"),
+                ("watch {t}a --existing --count 1", 0, "set {t}a abc\n"), ("delete --prefix {t}", 2, ""),
+                ("get {t}n", 0, "-5"), ("delete --prefix {t} --yes", 0, ""), ("keys", 0, "n\n"),
+            ]
+            for step in steps {
+                let result = try await start(step.command.split(separator: " ").map(String.init), cluster).finish()
+                #expect(
+                    result.exitCode == step.exitCode && result.text == step.output,
+                    "\(step.command): \(result.errors)"
+                )
+            }
+            let lines = [
+                ("incr n limit 2", "(refused)"), ("gettouch n none", "2"), ("ttl n", "none"), ("touch x 1s", "(nil)"),
+                ("transact if n value 2 then getset n 3 and incr n", "then 2 4"), ("add m 1", "OK"), ("keys", "m n"),
+                ("getdelete n", "4"), ("delete n if present", "(refused)"),
+            ]
+            #expect(try await cluster.shell(lines.map(\.0), "--timeout", "60s") == lines.map(\.1))
+        }
+
+        @Test func aLockedCommandNeverOutlivesItsLock() async throws {
+            let cluster = try await Cluster.withTags()
+            let client = try cluster.patientClient()
+            func lock(_ script: String, _ options: String...) throws -> RunningProcess {
+                try start(["lock", "job"] + options + ["--", "sh", "-c", script], cluster)
+            }
+            /// Starts a holder whose command has a child.
+            func hold(ttl: String) async throws -> (holder: RunningProcess, isAlive: () -> Bool) {
+                let path = cluster.directory.appendingPathComponent(UUID().uuidString).path
+                let holder = try lock("sleep 300 & echo $! >\(path).new; mv \(path).new \(path); wait", "--ttl", ttl)
+                try await eventually("the command runs") { FileManager.default.fileExists(atPath: path) }
+                let child = try String(contentsOfFile: path, encoding: .utf8).dropLast()
+                return (holder, { access("/proc/\(child)/fd/1", F_OK) == 0 })
+            }
+
+            let done = try await lock("echo $SHARDKV_LOCK_TOKEN; exit 7", "--ttl", "5m").finish()
+            #expect(done.exitCode == 7 && UInt64(done.text.dropLast()) != nil, "\(done.errors)")
+
+            let stopped = try await hold(ttl: "5m")
+            #expect(stopped.isAlive())
+            #expect(try await lock("echo ran", "--wait", "0").finish().exitCode == 75)
+            stopped.holder.signal(SIGTERM)
+            #expect(try await stopped.holder.finish().exitCode == 128 + SIGTERM)
+            #expect(try await client.get("job") == nil)
+
+            let lost = try await hold(ttl: "12s")
+            try await client.delete("job")
+            #expect(try await lost.holder.finish().exitCode == 76)
+
+            let killed = try await hold(ttl: "5m")
+            killed.holder.signal(SIGKILL)
+            try await eventually("the commands have ended") { ![stopped, lost, killed].contains { $0.isAlive() } }
+            await client.close()
+        }
+    }
+}

@@ -1,0 +1,96 @@
+import ShardKV
+import ShardKVTesting
+import Synchronization
+import Testing
+
+/// `withLock`, which is the same for every store.
+@Suite(.timeLimit(.minutes(2))) struct LockTests {
+    private let store = InMemoryStore()
+    private let long = Duration.seconds(600)
+
+    private func untilWaiters(_ count: Int) async throws {
+        while store.waiterCount(ofLock: "lock") != count { try await Task.sleep(for: .milliseconds(1)) }
+    }
+
+    private func code(of call: () async throws -> Void) async -> ShardKVError.Code? {
+        await #expect(throws: ShardKVError.self) { try await call() }?.code
+    }
+
+    @Test func waitersGetTheLockInOrderWithGrowingTokens() async throws {
+        try await store.set("lock", "somebody", ttl: .seconds(5))
+        var waiters: [Task<Entry.Version, any Error>] = []
+        for count in 1...5 {
+            waiters.append(Task { try await store.withLock("lock", ttl: long) { $0.token } })
+            try await untilWaiters(count)
+        }
+        store.advance(by: .seconds(5))
+        var tokens: [Entry.Version] = []
+        for waiter in waiters { tokens.append(try await waiter.value) }
+        #expect(tokens == Set(tokens).sorted())
+        #expect(store.count == 0)
+    }
+
+    @Test func aWaitEndsByItsTimeOrByCancellation() async throws {
+        try await store.set("lock", "somebody")
+        #expect(await code { try await store.withLock("lock", wait: .milliseconds(20)) { _ in } } == .deadlineExceeded)
+        let waiter = Task { try await store.withLock("lock") { _ in } }
+        try await untilWaiters(1)
+        waiter.cancel()
+        #expect(await code { try await waiter.value } == .cancelled)
+        #expect(try await store.get("lock", as: String.self) == "somebody")
+    }
+
+    @Test func aGrantWhoseAnswerIsLostIsTakenUpOrReleased() async throws {
+        store.failNext(with: ShardKVError(.unknown, "no answer", isIndeterminate: true), isExecuted: true)
+        #expect(try await store.withLock("lock", ttl: long) { $0.isHeld })
+        store.failNext(with: ShardKVError(.cancelled, "no answer", isIndeterminate: true), isExecuted: true)
+        #expect(await code { try await store.withLock("lock", ttl: long) { _ in } } == .cancelled)
+        #expect(store.count == 0)
+    }
+
+    @Test func aBodyThatThrowsReleasesTheLock() async throws {
+        let held = Mutex<HeldLock?>(nil)
+        await #expect(throws: CancellationError.self) {
+            try await store.withLock("lock", ttl: long) { lock in
+                held.withLock { $0 = lock }
+                throw CancellationError()
+            }
+        }
+        #expect(store.count == 0 && held.withLock { $0?.isHeld } == false)
+    }
+
+    @Test func aLostLockCancelsItsHolderAndStaysWithItsNewOwner() async throws {
+        for (ttl, sleep) in [(Duration.seconds(2), long), (long, .zero)] {
+            let outcome = await code {
+                try await store.withLock("lock", ttl: ttl) { _ in
+                    try await store.set("lock", "somebody")
+                    try await Task.sleep(for: sleep)
+                }
+            }
+            #expect(outcome == .aborted)
+            #expect(try await store.getAndDelete("lock") == "somebody".bytes)
+        }
+    }
+
+    @Test func aHolderThatCannotRenewGivesUp() async throws {
+        let outcome = await code {
+            try await store.withLock("lock", ttl: .milliseconds(300)) { _ in
+                for _ in 0..<1000 { store.failNext(with: ShardKVError(.unavailable, "away")) }
+                try await Task.sleep(for: long)
+            }
+        }
+        #expect(outcome == .aborted)
+    }
+
+    /// The grant leaves less than three quarters of the time to live that the holder can count on.
+    @Test func afterALongWaitTheLockIsRenewedBeforeTheBodyRuns() async throws {
+        try await store.set("lock", "somebody")
+        let waiter = Task {
+            try await store.withLock("lock", ttl: .seconds(8)) { try await store.getEntry("lock")!.version > $0.token }
+        }
+        try await untilWaiters(1)
+        try await Task.sleep(for: .milliseconds(2050))
+        try await store.delete("lock")
+        #expect(try await waiter.value)
+    }
+}
