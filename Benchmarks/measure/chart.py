@@ -1,4 +1,4 @@
-"""Draws curves as SVG."""
+"""Draws curves and bars as SVG."""
 
 from __future__ import annotations
 
@@ -47,12 +47,26 @@ def draw(title: str, series: Mapping[str, Points], events: Mapping[str, float] |
         drawn += [line(across(second), TOP, across(second), BOTTOM, 'stroke="#555" stroke-dasharray="4 3"')]
         # Labels of events that are close to each other stand on both sides.
         drawn += [text(across(second) + (4, -4)[place % 2], TOP - 8, ("start", "end")[place % 2], event, "#555")]
-    style = 'viewBox="0 0 640 330" font-family="sans-serif" font-size="12"'
-    return "\n".join(
-        [
-            f'<svg xmlns="http://www.w3.org/2000/svg" {style}>',
-            '<rect width="640" height="330" fill="white"/>',
-            *drawn,
-            "</svg>\n",
-        ]
-    )
+    return document(drawn, 330)
+
+
+def bars(title: str, rows: Mapping[str, Mapping[str, float]], unit: str) -> str:
+    """A group of bars for each row. Each group has its own scale, on which its last bar has the same length."""
+    left, usual, height = 215, 270, 62 + 44 * len(rows)
+    drawn = [text(12, 22, "start", title)]
+    for place, (name, colour) in enumerate(zip(next(iter(rows.values())), COLOURS)):
+        drawn += [text(left + 110 * place, 44, "start", f"■ {name}", colour)]
+    for row, (name, values) in enumerate(rows.items()):
+        top = 58 + 44 * row
+        drawn += [text(left - 10, top + 20, "end", name)]
+        for place, (value, colour) in enumerate(zip(values.values(), COLOURS)):
+            length = usual * value / [*values.values()][-1]
+            drawn += [f'<rect x="{left}" y="{top + 17 * place}" width="{length:.1f}" height="15" fill="{colour}"/>']
+            drawn += [text(left + length + 6, top + 17 * place + 12, "start", f"{value:,.1f} {unit}")]
+    return document(drawn, height)
+
+
+def document(drawn: list[str], height: int) -> str:
+    style = f'viewBox="0 0 640 {height}" font-family="sans-serif" font-size="12"'
+    background = f'<rect width="640" height="{height}" fill="white"/>'
+    return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" {style}>', background, *drawn, "</svg>\n"])

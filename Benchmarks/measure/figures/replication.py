@@ -17,6 +17,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 
+from chart import bars
 from cluster import Cluster, all_on, in_a_ring
 from etcd import etcd, transactions
 from processes import Process, cores_for, eventually, flags, free_port
@@ -99,6 +100,7 @@ def sets(report: Report, options: Namespace) -> None:
         "CPU of a Set. Valkey answers before its two replicas have it, ShardKV afterwards. Beside five nodes, Valkey\n"
         "has five primaries with two replicas each. On both sides a client then has a connection to each primary."
     )
+    medians: dict[str, dict[str, float]] = {}
     for nodes, shards, rows, records in SETS:
         with ExitStack() as stack:
             cluster = stack.enter_context(Cluster(nodes, in_a_ring(nodes, shards, replicas=3), threads=1))
@@ -114,6 +116,9 @@ def sets(report: Report, options: Namespace) -> None:
                 theirs = partial(with_cpu, peers, partial(until_replicated, run, primaries))
                 runs = in_turns(options.rounds, {"ShardKV": load_on(cluster, options, **load), "Valkey": theirs})
                 report.row({"clients × in flight": name, **compared(runs, "cpu_us", "µs", target)})
+                medians[name] = {store: middle(results, "cpu_us") for store, results in runs.items()}
+    title = "CPU of all servers for a Set with three replicas, by clients × requests in flight; shorter is better"
+    report.picture("replication-sets", title, bars(title, medians, "µs"))
 
 
 def until_replicated(run: Callable[[], Result], primaries: Sequence[Server]) -> Result:

@@ -1,0 +1,51 @@
+"""The project's README does what it says: its cluster, its first session and its programs."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from servers import BINARY, reserved_port
+from test_examples import ROOT, blocks
+
+README = (ROOT / "README.md").read_text(encoding="utf-8")
+MAP = "shardmaps/test-5-node.json"
+
+
+@pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the server's program")
+def test_the_first_session_and_the_python_program(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        ports = [stack.enter_context(reserved_port()).getsockname()[1] for _ in range(5)]
+
+        def here(text: str) -> str:
+            """With free ports, and a name for the map that no other process has."""
+            text = re.sub(r"\b900([0-4])\b", lambda found: str(ports[int(found[1])]), text)
+            return text.replace("test-5-node", f"test-{ports[0]}")
+
+        (tmp_path / "shardmaps").mkdir()
+        (tmp_path / here(MAP)).write_text(here((ROOT / MAP).read_text()))
+        (tmp_path / ".build").mkdir()
+        (tmp_path / ".build/release").symlink_to(Path(str(BINARY)).resolve().parent)
+        environment = os.environ | {"XDG_STATE_HOME": str(tmp_path), "TMPDIR": str(tmp_path)}
+        assert f"scripts/run-cluster.sh {MAP}" in README
+        command = [str(ROOT / "scripts/run-cluster.sh"), here(MAP)]
+        cluster = stack.enter_context(
+            subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True)
+        )
+        stack.callback(cluster.terminate)
+        assert cluster.stdout and cluster.stdout.readline() == "ready\n"
+
+        def printed(*command: str) -> str:
+            return subprocess.check_output(command, cwd=tmp_path, env=environment, text=True, timeout=120)
+
+        (session,) = blocks("console", here(README))
+        script = "\n".join(line[2:] for line in session.splitlines() if line.startswith("$ "))
+        expected = "".join(f"{line}\n" for line in session.splitlines() if not line.startswith("$ "))
+        assert re.fullmatch(re.escape(expected).replace("…", ".*"), printed("bash", "-ec", script))
+        (program,) = blocks("python", here(README))
+        assert printed(sys.executable, "-c", f"{program}print(color, visits)") == "b'green' 2\n"
