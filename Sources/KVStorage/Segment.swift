@@ -8,10 +8,13 @@ struct SegmentHeader {
     var earliestDeadline = UInt64.max
     /// At most the earliest birth of a tombstone.
     var earliestBirth = UInt64.max
+    /// At least the greatest version of its records. A scan for newer ones skips the segment.
+    var newest = Version.none
 
-    static let bytes = 24
+    static let bytes = 32
 
     mutating func note(_ entry: StoredRecordHeader) {
+        newest = max(newest, entry.version)
         if entry.kind != .live {
             note(birth: entry.deadline)
         } else if entry.deadline != 0 {

@@ -1,4 +1,5 @@
 import Glibc
+package import KVCore
 
 extension ShardStore {
     /// Visits a page of records, tombstones too, and returns where the next page begins; nil = the end. A record that
@@ -7,8 +8,12 @@ extension ShardStore {
     /// A page ends after the record with which its records reach `maxBytes`, or once it did `budget` nanoseconds of
     /// work by estimate (see `MaintenanceCost`): it may be empty. `visit` runs under a stripe's lock: it copies what
     /// it needs, and calls nothing of this store. It returns whether it took the record: only then its bytes count.
+    ///
+    /// The scan skips the segments without a record above `since`, so its time follows the number of changes. It still
+    /// visits the older records of the other segments.
     package func scan(
         from cursor: ScanCursor,
+        since: Version = .none,
         maxBytes: Int,
         budget: Int,
         choosing visit: (RecordView) -> Bool
@@ -19,7 +24,7 @@ extension ShardStore {
             if page.isFull { return cursor }
             let stripe = stripe(at: Int(cursor.stripe))
             stripe.lock()
-            let last = page.step(stripe, from: cursor.position) { visit($0.view) ? $0.bytes : 0 }
+            let last = page.step(stripe, from: cursor.position, since: since) { visit($0.view) ? $0.bytes : 0 }
             stripe.unlock()
             cursor.advance(past: last)
         }
@@ -63,10 +68,13 @@ struct ScanPage: ~Copyable {
     ///
     /// The home slot grows with the hash, and a record lies between its home and the next empty slot. So the records of
     /// one cluster (a run of full slots) have hashes below those of the next cluster, and only a cluster is sorted.
-    mutating func step(_ stripe: Stripe, from position: UInt64, _ show: (StoredRecord) -> Int) -> UInt64 {
+    mutating func step(_ stripe: Stripe, from position: UInt64, since: Version, _ show: (StoredRecord) -> Int) -> UInt64
+    {
         let reference = stripe.reference(position)
         cost += MaintenanceCost.segment
-        guard let segment = Segment(reference) else { return reference.lastHash(position) }
+        guard let segment = Segment(reference), since.isNone || segment.header.pointee.newest > since else {
+            return reference.lastHash(position)
+        }
         let keyHash = stripe.keyHash
         stepEnd = min(maxBytes, bytes + Self.stepBytes)
         let start = reference.home(position)

@@ -45,9 +45,7 @@ extension Stripe {
         guard replace(slot, with: header, fingerprint: fingerprint, value: value, ignoresLimit: ignoresLimit) else {
             return .outOfMemory
         }
-        if kind != .live || expiresAt != 0, let segment = Segment(reference(hash)) {
-            segment.header.pointee.note(header)
-        }
+        Segment(reference(hash))?.header.pointee.note(header)
         return .stored
     }
 

@@ -96,6 +96,11 @@ public struct Stripe {
         linux_prefetch(segment.slots + segment.reference.home(hash) + 8)
     }
 
+    /// Starts loading the segment's header, which a write changes.
+    public func prefetchHeader(_ hash: UInt64) {
+        if let slots = reference(hash).slots { linux_prefetch(slots - 1) }
+    }
+
     /// Starts loading the digest that a write changes.
     public func prefetchDigest(_ fingerprint: UInt64) { state.pointee.digests.prefetch(fingerprint) }
 

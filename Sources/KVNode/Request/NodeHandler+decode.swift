@@ -64,6 +64,7 @@ extension NodeHandler {
             guard let target = commands[index].target else { continue }
             target.stripe.lock()
             target.stripe.prefetchSlot(target.place.hash)
+            if case .get = commands[index] {} else { target.stripe.prefetchHeader(target.place.hash) }
             target.stripe.unlock()
         }
         for index in 0..<count {

@@ -73,6 +73,7 @@ extension NodeHandler {
                     guard let stripe = store?._withUnsafeGuaranteedRef({ $0.stripe(hash) }) else { return }
                     stripe.lock()
                     stripe.prefetchSlot(hash)
+                    stripe.prefetchHeader(hash)
                     stripe.unlock()
                     found.initializeElement(at: count, to: (stripe, hash))
                     count += 1
