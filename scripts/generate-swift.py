@@ -30,6 +30,7 @@ FIELD_NAMES = {
     "GatherResponse.now_ms": "now",
     "GetStatusResponse.draining": "isDraining",
     "GetStatusResponse.num_shards": "shardCount",
+    "HeartbeatRequest.unanswered": "isUnanswered",
     "HeartbeatResponse.granted": "isGranted",
     "HeartbeatResponse.leaving": "isLeaving",
     "PeerStatus.ended": "hasEnded",

@@ -4432,7 +4432,7 @@ static const ProtobufCEnumValue kv__shard_copy__part__enum_values_by_number[4] =
   { "RECORDS", "KV__SHARD_COPY__PART__RECORDS", 0 },
   { "DIGESTS", "KV__SHARD_COPY__PART__DIGESTS", 1 },
   { "CALLS", "KV__SHARD_COPY__PART__CALLS", 2 },
-  { "DISK", "KV__SHARD_COPY__PART__DISK", 3 },
+  { "KEPT", "KV__SHARD_COPY__PART__KEPT", 3 },
 };
 static const ProtobufCIntRange kv__shard_copy__part__value_ranges[] = {
 {0, 0},{0, 4}
@@ -4441,7 +4441,7 @@ static const ProtobufCEnumValueIndex kv__shard_copy__part__enum_values_by_name[4
 {
   { "CALLS", 2 },
   { "DIGESTS", 1 },
-  { "DISK", 3 },
+  { "KEPT", 3 },
   { "RECORDS", 0 },
 };
 const ProtobufCEnumDescriptor kv__shard_copy__part__descriptor =
@@ -6558,7 +6558,7 @@ const ProtobufCMessageDescriptor kv__registry_entry__descriptor =
   (ProtobufCMessageInit) kv__registry_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[7] =
 {
   {
     "node",
@@ -6632,6 +6632,18 @@ static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[6
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "unanswered",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatRequest, unanswered),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_request__field_indices_by_name[] = {
   2,   /* field[2] = incarnation */
@@ -6639,12 +6651,13 @@ static const unsigned kv__heartbeat_request__field_indices_by_name[] = {
   3,   /* field[3] = known_process */
   0,   /* field[0] = node */
   1,   /* field[1] = process */
+  6,   /* field[6] = unanswered */
   5,   /* field[5] = wall_ms */
 };
 static const ProtobufCIntRange kv__heartbeat_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
 {
@@ -6654,14 +6667,14 @@ const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
   "Kv__HeartbeatRequest",
   "kv",
   sizeof(Kv__HeartbeatRequest),
-  6,
+  7,
   kv__heartbeat_request__field_descriptors,
   kv__heartbeat_request__field_indices_by_name,
   1,  kv__heartbeat_request__number_ranges,
   (ProtobufCMessageInit) kv__heartbeat_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[9] =
+static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[10] =
 {
   {
     "process",
@@ -6771,6 +6784,18 @@ static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "troubled",
+    10,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__HeartbeatResponse, n_troubled),
+    offsetof(Kv__HeartbeatResponse, troubled),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   4,   /* field[4] = change */
@@ -6779,6 +6804,7 @@ static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   1,   /* field[1] = incarnation */
   8,   /* field[8] = leaving */
   0,   /* field[0] = process */
+  9,   /* field[9] = troubled */
   7,   /* field[7] = unflushed_ms */
   3,   /* field[3] = views */
   5,   /* field[5] = wall_ms */
@@ -6786,7 +6812,7 @@ static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__heartbeat_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
 {
@@ -6796,7 +6822,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
   "Kv__HeartbeatResponse",
   "kv",
   sizeof(Kv__HeartbeatResponse),
-  9,
+  10,
   kv__heartbeat_response__field_descriptors,
   kv__heartbeat_response__field_indices_by_name,
   1,  kv__heartbeat_response__number_ranges,

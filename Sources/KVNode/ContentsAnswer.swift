@@ -1,6 +1,7 @@
 import KVCore
 import KVStorage
 import KVWire
+import Synchronization
 
 /// A page of a shard's records, or all of them, in steps. Clients and servers that copy the shard (S8) ask alike.
 ///
@@ -49,7 +50,7 @@ final class ContentsAnswer: LongAnswer {
             request.maxPageBytes == 0 ? (.max, .max) : (min(request.maxPageBytes, Self.maxPageBytes), pageSteps)
     }
 
-    private var isOfDisk: Bool { request.copy?.part == .disk }
+    private var isKept: Bool { request.copy?.part == .kept }
 
     func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
         if start == nil {
@@ -79,11 +80,12 @@ final class ContentsAnswer: LongAnswer {
     private func scan(from position: ScanCursor, now: MonotonicTime) throws(RPCError) -> GetShardContentsResponse {
         var part = GetShardContentsResponse()
         let buckets = request.copy.flatMap { $0.buckets.isEmpty ? nil : BucketSet(bits: $0.buckets) }
-        let wall = isOfDisk ? handler.node.environment.wall : nil
+        let wall = isKept && handler.node.isByWallClock(store, of: request.shard) ? handler.node.environment.wall : nil
+        let since = request.copy?.since ?? .none
         let budget = request.copy == nil ? NodeHandler.stepBudget : 16 * NodeHandler.stepBudget
         let isThere = handler.withStores {
             guard isStillThere else { return false }
-            cursor = store.scan(from: position, maxBytes: bytesLeft, budget: budget) { record in
+            cursor = store.scan(from: position, since: since, maxBytes: bytesLeft, budget: budget) { record in
                 // That a record is left out depends on it too.
                 newest = max(newest, record.version)
                 if let copy = request.copy {
@@ -104,10 +106,9 @@ final class ContentsAnswer: LongAnswer {
     }
 
     private var isStillThere: Bool {
-        let current =
-            isOfDisk
-            ? handler.node.log?.found(request.shard) : handler.table.store(request.shard)?.takeUnretainedValue()
-        return current === store
+        if isKept { return !store.isRetired.load(ordering: .sequentiallyConsistent) }
+        // The next replica may have the same store.
+        return handler.withStream(request.shard) { $0.generation == generation }
     }
 
     /// A page ends with the record that fills it. If that record is very large, it gets a page of its own.
@@ -127,7 +128,7 @@ final class ContentsAnswer: LongAnswer {
         }
         end.append(to: output)
         handler.frames.endFrame(frame.requestID, from: start!, in: output)
-        if isOfDisk { return }
+        if isKept { return }
         handler.holdPage(frame, from: start!, in: output, of: request.shard, generation, until: newest, now: now)
     }
 }

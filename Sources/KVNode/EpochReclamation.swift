@@ -57,6 +57,7 @@ final class EpochReclamation: Sendable {
 
     /// Takes over a store that is in the table no more.
     func retire(_ store: ShardStore) {
+        store.isRetired.store(true, ordering: .sequentiallyConsistent)
         state.withLock { state in
             let awaited = state.sections.compactMap { section in
                 let count = section.count.pointee.load(ordering: .sequentiallyConsistent)

@@ -20,21 +20,20 @@ extension Node {
     /// Counts the node's replicas of a shard, so that a position in an old replica is not used in a new one.
     func generation(of shard: Int) -> UInt64 { withStream(shard) { $0.generation } }
 
-    /// Begins to have a replica of a shard: empty, or with what was on the disk.
-    func host(_ shard: Int, fromDisk: Bool) {
-        let found = fromDisk ? log?.found(shard) : nil
-        let old = replace(
-            shard,
-            with: found ?? ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
-        )
-        precondition(old == nil, "a shard has one store")
-        // Only now, so that a checkpoint meets it in one of the two places.
-        if found != nil { log?.removeFound(shard) } else { whenKept(shard, since: diskLosses) { _ in } }
+    /// Begins to have a replica of a shard: empty, or with the copy that the node has kept.
+    func host(_ shard: Int, usesCopy: Bool) {
+        let copy = usesCopy ? kept[shard] : nil
+        let store = copy?.store ?? ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
+        let old = replace(shard, with: store, mark: copy?.mark)
+        precondition(old == nil, "a shard has one replica")
+        // The disk may still have an erased copy. A checkpoint begins to remove it.
+        if copy == nil { whenKept(shard, since: diskLosses) { _ in } } else { kept.set(nil, of: shard) }
     }
 
     /// Changes what requests may do. After this returns, no request uses the old state.
     func publish(_ shard: Int, _ publication: Publication) {
         directory.set(publication, of: shard)
+        if publication.joined > 0 { log?.noteStreamStart(publication.streamStart, of: shard) }
         let context = context
         let store = withStream(shard) { stream in
             if stream.store != nil { stream.take(publication, context) }
@@ -43,20 +42,24 @@ extension Node {
         store?.fence()
     }
 
-    /// Ends the replica of a shard. `NodeHandler.maintain` frees its records in slices.
+    /// Ends the replica of a shard, and keeps its records (R15).
     func drop(_ shard: Int) {
         table.gate(shard).pointee.readsUntil.store(.zero, ordering: .relaxed)
-        guard let store = replace(shard, with: nil) else { return }
+        guard let copy = replace(shard, with: nil) else { return }
         // A read that found the store before notices under its stripe's lock that the table has changed.
-        store.fence()
-        reclamation.retire(store)
+        copy.store.fence()
+        guard kept[shard] != nil else { return kept.set(copy, of: shard) }
+        // The replica did not begin with the kept copy, and never got so far as to replace it.
+        reclamation.retire(copy.store)
         log?.outdate(shard)
     }
 
-    /// - Returns: the store that the shard had.
-    private func replace(_ shard: Int, with store: ShardStore?) -> ShardStore? {
+    /// - Returns: what the shard's replica had.
+    private func replace(_ shard: Int, with store: ShardStore?, mark: CopyMark? = nil) -> KeptCopy? {
         withStream(shard) { stream in
-            let (old, gate, generation, loops) = (stream.store, stream.gate, stream.generation + 1, stream.loops)
+            let (gate, generation, loops) = (stream.gate, stream.generation + 1, stream.loops)
+            var old: KeptCopy?
+            if let store = stream.store { old = KeptCopy(store: store, mark: stream.markAtEnd) }
             stream.countCallBytes(isEnding: true)
             stream = ShardStream(
                 shard: shard,
@@ -65,6 +68,7 @@ extension Node {
                 generation: generation,
                 store: store
             )
+            stream.mark = mark
             let address = store.map { UInt(bitPattern: Unmanaged.passUnretained($0).toOpaque()) } ?? 0
             gate.pointee.store.store(address, ordering: .sequentiallyConsistent)
             // S4: the loops give up what they hold for the old replica.
@@ -72,13 +76,6 @@ extension Node {
             stream.loops.notifyWaiting()
             return old
         }
-    }
-
-    func forgetDisk(_ shard: Int) {
-        guard let log, let store = log.found(shard) else { return }
-        log.removeFound(shard)
-        reclamation.retire(store)
-        log.outdate(shard)
     }
 
     /// Runs the timers of the streams.

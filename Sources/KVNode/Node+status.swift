@@ -53,7 +53,7 @@ extension Node {
     package var problems: [Problem] {
         let inputs = info.statusInputs.withLock { $0 }
         var problems = inputs.problems.sorted { $0.key < $1.key }.flatMap(\.value)
-        problems += [diskProblem, memoryProblem, servingProblem].compactMap(\.self)
+        problems += [diskProblem, memoryProblem, servingProblem].compactMap(\.self) + asideProblems
         if !inputs.mapError.isEmpty { problems.append(.mapRefused(at: name, inputs.mapError)) }
         return (problems + replication.withLock { $0.problems }).merged
     }

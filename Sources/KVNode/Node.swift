@@ -39,6 +39,7 @@ package final class Node: Sendable {
     let lockQueues = LockQueues()
     let inboxes = LoopInboxes()
     let copies: Copies
+    let kept: KeptCopies
     let upkeep = Upkeep()
 
     package var shardCount: Int { table.shardCount }
@@ -57,6 +58,7 @@ package final class Node: Sendable {
     ///   - process: random, greater than 0; the one under which the node is registered.
     ///   - log: where its records go too.
     ///   - found: what the log held at the start, in stores of `pool`.
+    ///   - asideFolder: where the node writes the copies that it sets aside.
     ///   - isDurableByDefault: every write waits for the disks of all replicas.
     ///   - bucketCount: of each store's digests, the same on all nodes; nil = what suits the number of shards.
     ///   - report: told what an operator may want to know; called by any thread that works for the node.
@@ -74,6 +76,7 @@ package final class Node: Sendable {
         bucketCount: Int? = nil,
         log: RecordLog? = nil,
         found: FoundRecords? = nil,
+        asideFolder: (any AsideFolder)? = nil,
         isDurableByDefault: Bool = false,
         environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void = { _ in }
@@ -87,7 +90,16 @@ package final class Node: Sendable {
         self.times = times
         self.ablations = ablations
         self.environment = environment
-        self.log = log.map { NodeLog($0, found, isDurableByDefault: isDurableByDefault, now: environment.now) }
+        self.log = log.map {
+            NodeLog(
+                $0,
+                found,
+                shardCount: cluster.shardCount,
+                asideFolder: asideFolder,
+                isDurableByDefault: isDurableByDefault,
+                now: environment.now
+            )
+        }
         self.report = report
         proofs = MembershipProofs(secret: ClusterSecret(cluster.secret))
         let startedAt = environment.now
@@ -99,6 +111,7 @@ package final class Node: Sendable {
                 shardCount: cluster.shardCount,
                 times: times,
                 ablations: ablations,
+                copies: found?.origins ?? [:],
                 now: startedAt
             )
         )
@@ -110,6 +123,7 @@ package final class Node: Sendable {
             client: Self.randomNumber(1, of: process) | 1 << 63,
             limitBytes: pool.limitBytes == 0 ? 256 << 20 : max(1 << 20, pool.limitBytes / 8)
         )
+        kept = KeptCopies(found?.copies ?? [:])
         copies = Copies(copyOptions)
         readSection = Mutex(reclamation.makeReadSection())
         let settings = StreamSettings(

@@ -22,14 +22,12 @@ extension NodeHandler {
         var (store, generation, view, isMember) = withStream(shard) {
             ($0.store, $0.generation, $0.view, $0.role.isMember)
         }
-        if request.copy?.part == .disk {
-            guard let found = node.log?.found(shard) else {
-                // An empty answer would lose records.
-                if node.log?.isTaken(shard) == true { throw node.directory.notReady(shard) }
+        if request.copy?.part == .kept {
+            guard let kept = node.stores(of: shard).first else {
                 frames.response(frame.requestID, GetShardContentsResponse(), to: output)
                 return nil
             }
-            (store, generation) = (found, 0)
+            (store, generation) = (kept, 0)
         } else if let copy = request.copy {
             // R9: only a member that knows the joining replica.
             guard isMember, view >= copy.view || node.ablations.contains(.copyView) else {

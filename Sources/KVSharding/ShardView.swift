@@ -11,23 +11,54 @@ package struct ShardView: Sendable, Hashable {
         package var incarnation: UInt64
         /// Tells whether the system knows that the replica's process has ended.
         package var process: UInt64
-        /// The number of the view in which it joined; 0 = its disk lacks records of the shard.
+        /// The number of the view in which it joined; 0 = its copy lacks records of the shard.
         package var joined: UInt64
+        /// Its process writes to a disk.
+        package var hasDisk: Bool
 
         package var isOutdated: Bool { joined == 0 }
 
-        package init(node: String, incarnation: UInt64, process: UInt64, joined: UInt64) {
+        package init(node: String, incarnation: UInt64, process: UInt64, joined: UInt64, hasDisk: Bool = false) {
             self.node = node
             self.incarnation = incarnation
             self.process = process
             self.joined = joined
+            self.hasDisk = hasDisk
+        }
+    }
+
+    /// A replica that has left the view, and keeps its records (R15).
+    package struct Former: Sendable, Hashable {
+        package var replica: Replica
+        /// The first view without it; 0 = it never had all records.
+        package var leftIn: UInt64
+        /// When it left, since 1970.
+        package var wallMilliseconds: UInt64
+
+        package init(replica: Replica, leftIn: UInt64, wallMilliseconds: UInt64) {
+            self.replica = replica
+            self.leftIn = leftIn
+            self.wallMilliseconds = wallMilliseconds
+        }
+    }
+
+    /// A recovery that went on without some member's records. An older copy that it has not merged may know more than
+    /// the shard (R16).
+    package struct Gap: Sendable, Hashable {
+        package var view: UInt64
+        /// The incarnations whose copies it merged.
+        package var merged: [UInt64]
+
+        package init(view: UInt64, merged: [UInt64]) {
+            self.view = view
+            self.merged = merged
         }
     }
 
     /// All nodes that had all records of the shard lost them (R10).
     package struct Loss: Sendable, Hashable {
         package var nodes: [String]
-        /// The nodes with whose older disks the shard went on; none = it began empty.
+        /// The nodes with whose older copies the shard went on; none = it began empty.
         package var disks: [String]
         /// When, since 1970.
         package var wallMilliseconds: UInt64
@@ -45,9 +76,13 @@ package struct ShardView: Sendable, Hashable {
     package var members: [Replica]
     /// Written, not read yet: they still copy.
     package var joining: [Replica]
-    /// Earlier replicas whose disks have what is left of the shard: the primary merges it before it answers. Empty in
+    /// Earlier replicas whose copies have what is left of the shard: the primary merges it before it answers. Empty in
     /// most views.
     package var recovering: [Replica]
+    /// Empty while all nodes that the map wants are members.
+    package var former: [Former] = []
+    /// The shard's last gap, which every later view keeps.
+    package var gap: Gap?
     /// The shard's last loss of records, which every later view keeps.
     package var loss: Loss?
     /// The number of the view in which the shard last began empty, or with outdated records.
@@ -83,6 +118,8 @@ package struct ShardView: Sendable, Hashable {
 
     package var replicas: [Replica] { members + joining }
     package var hasTooFewMembers: Bool { !members.isEmpty && members.count < minMembers }
+    /// The number of the view in which the shard's stream began. No member has an older entry.
+    package var streamStart: UInt64 { max(began, memorySince) }
     package var primary: Replica? { members.first }
 
     package func member(_ node: String) -> Replica? { members.first { $0.node == node } }
@@ -99,12 +136,13 @@ package struct ShardView: Sendable, Hashable {
 
 extension ShardView {
     /// `{"view": 7, "began": 2, "members": [["n1", 12, 4711, 2]], "joining": []}`: a replica's node, incarnation,
-    /// process, first view. The other fields follow where the view has them.
+    /// process, first view, and `"disk"` if it has one. The other fields follow where the view has them.
     package var json: [UInt8] {
-        func list(_ replicas: [Replica]) -> String {
-            replicas.map { "[\(JSONText.quoted($0.node)), \($0.incarnation), \($0.process), \($0.joined)]" }
-                .joined(separator: ", ")
+        func item(_ replica: Replica) -> String {
+            "[\(JSONText.quoted(replica.node)), \(replica.incarnation), \(replica.process), \(replica.joined)"
+                + (replica.hasDisk ? ", \"disk\"]" : "]")
         }
+        func list(_ replicas: [Replica]) -> String { replicas.map(item).joined(separator: ", ") }
         func names(_ names: [String]) -> String { "[\(names.map(JSONText.quoted).joined(separator: ", "))]" }
         var text =
             "{\"view\": \(number), \"began\": \(began), \"members\": [\(list(members))], \"joining\": [\(list(joining))]"
@@ -113,6 +151,11 @@ extension ShardView {
             text += ", \"olderDisks\": \(names(loss.disks))"
         }
         if !recovering.isEmpty { text += ", \"recovering\": [\(list(recovering))]" }
+        if !former.isEmpty {
+            text += ", \"former\": [\(list(former.map(\.replica)))], \"leftIn\": \(former.map(\.leftIn))"
+            text += ", \"leftAt\": \(former.map(\.wallMilliseconds))"
+        }
+        if let gap { text += ", \"gap\": \(gap.view), \"merged\": \(gap.merged)" }
         if minMembers > 1 { text += ", \"minMembers\": \(minMembers)" }
         if memorySince > 0 { text += ", \"memorySince\": \(memorySince)" }
         return Array((text + "}").utf8)
@@ -130,6 +173,11 @@ extension ShardView {
         guard Set(replicas.map(\.node)).count == replicas.count else { return nil }
         minMembers = Int(clamping: document.number("minMembers") ?? 1)
         memorySince = document.number("memorySince") ?? 0
+        let left = zip(document.numbers("leftIn"), document.numbers("leftAt"))
+        former = zip(Self.replicas(document["former"]) ?? [], left).map {
+            Former(replica: $0, leftIn: $1.0, wallMilliseconds: $1.1)
+        }
+        gap = document.number("gap").map { Gap(view: $0, merged: document.numbers("merged")) }
         loss = document.number("lostAt").map {
             Loss(nodes: document.strings("lostBy"), disks: document.strings("olderDisks"), wallMilliseconds: $0)
         }
@@ -138,12 +186,18 @@ extension ShardView {
     private static func replicas(_ value: JSONValue?) -> [Replica]? {
         guard case .array(let items)? = value else { return nil }
         let replicas = items.compactMap { item -> Replica? in
-            guard case .array(let parts) = item, parts.count == 4, case .string(let node) = parts[0],
+            guard case .array(let parts) = item, (4...5).contains(parts.count), case .string(let node) = parts[0],
                 case .number(let incarnation) = parts[1], let incarnation = UInt64(incarnation),
                 case .number(let process) = parts[2], let process = UInt64(process),
                 case .number(let joined) = parts[3], let joined = UInt64(joined)
             else { return nil }
-            return Replica(node: node, incarnation: incarnation, process: process, joined: joined)
+            return Replica(
+                node: node,
+                incarnation: incarnation,
+                process: process,
+                joined: joined,
+                hasDisk: parts.count == 5
+            )
         }
         return replicas.count == items.count ? replicas : nil
     }

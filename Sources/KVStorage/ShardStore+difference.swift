@@ -10,25 +10,29 @@ package struct BucketSet: Sendable, Hashable {
 
     func contains(_ bucket: Int) -> Bool { bucket >> 3 < bits.count && bits[bucket >> 3] & 1 << (bucket & 7) != 0 }
 
-    mutating func insert(_ bucket: Int) { bits[bucket >> 3] |= 1 << (bucket & 7) }
+    mutating func insert(_ bucket: Int) {
+        if bucket >> 3 >= bits.count { bits += repeatElement(0, count: bucket >> 3 + 1 - bits.count) }
+        bits[bucket >> 3] |= 1 << (bucket & 7)
+    }
 }
 
-/// How a replica that finds most of its records on its disk learns what it lacks.
+/// How a replica that has kept most of its records learns what it lacks.
 extension ShardStore {
     /// The words of all buckets. They depend only on the keys and versions of the live records.
     package var allDigests: [UInt64] { digests.read() }
 
-    /// The buckets in which this store and `rest` together have other records than a replica with these digests. A key
-    /// that is in both looks like a difference.
-    package func differences(with rest: ShardStore, from digests: [UInt64]) -> BucketSet {
-        let (mine, others) = (allDigests, rest.allDigests)
-        precondition(mine.count == others.count, "replicas of a shard have the same buckets")
-        var set = BucketSet(bits: [UInt8](repeating: 0, count: (mine.count + 7) / 8))
-        for bucket in mine.indices where digests.count != mine.count || mine[bucket] ^ others[bucket] != digests[bucket]
-        {
+    /// The buckets in which this store has other records than a replica with these digests.
+    package func differences(from digests: [UInt64]) -> BucketSet {
+        let mine = allDigests
+        var set = BucketSet(bits: [])
+        for bucket in mine.indices where digests.count != mine.count || mine[bucket] != digests[bucket] {
             set.insert(bucket)
         }
         return set
+    }
+
+    package func addBucket(of key: UnsafeRawBufferPointer, to buckets: inout BucketSet) {
+        buckets.insert(digests.layout.bucket(RoutingHash.fingerprint(key)))
     }
 
     /// Whether a key belongs to one of these buckets.

@@ -15,6 +15,7 @@ import Synchronization
 struct DataDirectory: Sendable {
     let log: RecordLog
     let found: FoundRecords
+    let asideFolder: AsideDirectories
 
     /// The longest time until a flush, if no write waits for it.
     private static let flushMilliseconds = 500
@@ -39,7 +40,11 @@ struct DataDirectory: Sendable {
             let count = report.files.reduce(0) { $0 + $1.records }
             logger.info("read \(count) records from \(path)")
             for fault in report.faults { logger.error("\(path): \(fault)") }
-            return DataDirectory(log: try start(recovery), found: found)
+            return DataDirectory(
+                log: try start(recovery),
+                found: found,
+                asideFolder: AsideDirectories(path: path, disk: disk)
+            )
         } catch { throw StartFailure("\(node) can't use its data directory \(path): \(error)") }
     }
 

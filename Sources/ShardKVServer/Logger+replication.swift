@@ -4,6 +4,17 @@ import KVWire
 import Logging
 
 extension Logger {
+    /// The process ends, and no other member of these shards is known to stay.
+    func reportLastHolder(of shards: [Int], node: String, hasDisk: Bool) {
+        guard !shards.isEmpty else { return }
+        let start = "\(node) is the LAST HOLDER of \(shards.listedShards)"
+        if hasDisk {
+            warning("\(start): no node serves them until it starts again; keep its data directory")
+        } else {
+            error("\(start), and has no --data-dir: their records are LOST with this process")
+        }
+    }
+
     /// What an operator may want to know of nodes that come and go, and of shards that move.
     func report(_ event: ReplicationEvent) {
         switch event {
@@ -26,6 +37,9 @@ extension Logger {
         case .wasDropped(let shards):
             warning("\(shards.listedShards): the other replicas went on without this one; it joins again")
         case .lost(let shards, let loss): warning("\(shards.listedShards): \(loss.text)")
+        case .setAside(let shard, let records, let path):
+            let outcome = path.map { "shardkv restore reads them from \($0)" } ?? "without --data-dir they are lost"
+            warning("shard \(shard) went on without this node's \(records) records, which are set aside: \(outcome)")
         case .copyFailed(let shard, let source, let failure):
             notice("shard \(shard): copying from \(source) failed: \(failure.message)")
         case .registryFailed(let message): error("the registry fails, so no view changes: \(message)")

@@ -183,6 +183,7 @@ package final class NodeServer: Sendable {
             ablations: configuration.ablations,
             log: data?.log,
             found: data?.found,
+            asideFolder: data?.asideFolder,
             isDurableByDefault: configuration.isDurableByDefault,
             environment: environment,
             report: { logger.report($0) }
@@ -393,6 +394,7 @@ package final class NodeServer: Sendable {
         if node.isHandoverPending {
             logger.warning("the drain time-out ended before other nodes had all shards: --drain-timeout")
         }
+        logger.reportLastHolder(of: node.lastHeldShards, node: node.name, hasDisk: data != nil)
         server.beginDraining()
         let last = ContinuousClock.now + configuration.drainTimeout
         var farewell = ContinuousClock.now + .milliseconds(Self.farewellMilliseconds)

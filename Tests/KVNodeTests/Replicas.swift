@@ -72,7 +72,7 @@ final class Replicas {
                 publication.isFirstMember = isFirst
                 publication.others = (members + joining).filter { $0 !== server }.map(\.node.name)
                 change(&publication)
-                if server.node.table.store(shard) == nil { server.node.host(shard, fromDisk: false) }
+                if server.node.table.store(shard) == nil { server.node.host(shard, usesCopy: false) }
                 server.node.publish(shard, publication)
                 server.setLease(isMember, of: shard)
             }

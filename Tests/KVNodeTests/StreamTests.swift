@@ -228,7 +228,7 @@ import Testing
         replicas.deliver(from: n1, to: [n3])
         replicas.publish([n2, n3], isReady: false)
         #expect(n2.submit(request).error?.reason == .notReady)
-        n2.node.gather(1, view: replicas.view, from: "n3", isOfDisk: false)
+        n2.node.gather(1, view: replicas.view, from: "n3", .tail)
         replicas.settle([n2, n3])
         replicas.publish([n2, n3], isNew: false)
         let repeated = n2.submit(request)

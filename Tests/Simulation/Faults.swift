@@ -222,6 +222,7 @@ final class Faults {
         let shard = random.number(1...scenario.shardCount)
         let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
         cluster.recoveries[shard, default: 0] += 1
+        cluster.onGivingUp(shard, node)
         cluster.send(request, from: name, to: name, timeoutMilliseconds: 1000) { [cluster] result in
             // It takes effect later, perhaps also without an answer.
             if let response = try? result.get(), !response.applies { cluster.recoveries[shard]! -= 1 }

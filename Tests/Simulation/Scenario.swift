@@ -87,6 +87,12 @@ package struct Scenario: Sendable {
     /// The maps' minimum of members; nil = the default.
     package var minMembers: Int?
     package var ablations: Set<Ablation> = []
+    package var sickness: Sickness?
+    /// Somebody does what `status` advises while the faults last.
+    package var hasOperator = false
+    /// When a machine is lost for good, and when machines start without their volumes.
+    package var machineLossMilliseconds: UInt64?
+    package var unmountMilliseconds: UInt64?
 
     package init(seed: UInt64) {
         self.seed = seed
@@ -165,6 +171,7 @@ package struct Scenario: Sendable {
         rates.twin = pause(0.3, 500...3000)
         rates.restore = pause(0.15, 300...2000)
         if random.chance(0.5) { minMembers = 1 }
+        drawFaultsOfCopies()
     }
 
     /// The nodes keep their records, and lose their power now and then.

@@ -14,7 +14,7 @@ extension SimulatedCluster {
 
     /// What a server's own threads do for the disk.
     func writeToDisk(_ name: String, _ process: SimulatedProcess) {
-        guard flushesUnasked, let log = process.log else { return }
+        guard flushesUnasked, !hungDisks.contains(name), let log = process.log else { return }
         flush(process)
         guard hasSlowUpkeep else {
             while log.tidy() {}
@@ -29,6 +29,7 @@ extension SimulatedCluster {
     }
 
     func flush(_ process: SimulatedProcess) {
+        if hungDisks.contains(process.name) { return }
         let begin = instant()
         if process.node.flushLog() { process.flushedAt = begin }
     }

@@ -53,6 +53,16 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// The latest time that a node's clock has shown before it was set, or before the node ended.
     private var latestClock: UInt64 = 0
     var disks: [String: SimulatedDisk] = [:]
+    var unmounted: [String: SimulatedDisk] = [:]
+    var asideFolders: [String: SimulatedAsideFolder] = [:]
+    /// The machines whose disks end no flush.
+    package var hungDisks: Set<String> = []
+    /// The map in force.
+    private(set) var map: ShardMap?
+    /// What the judges are told.
+    var onMap: (ShardMap) -> Void = { _ in }
+    var onView: (_ shard: Int, _ old: ShardView?, ShardView) -> Void = { _, _, _ in }
+    var onGivingUp: (_ shard: Int, _ node: String) -> Void = { _, _ in }
     /// When values may have been read that no disk had, and that a crash took: writers never heard of their success.
     package internal(set) var doubtfulReads: [Span] = []
     /// All nodes are on one machine: the system knows which processes have ended.
@@ -131,6 +141,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     package func stop() {
         agenda = Agenda()
         network = Network()
+        (onMap, onView, onGivingUp) = ({ _ in }, { _, _, _ in }, { _, _ in })
         for process in processes.values { process.forgetWaiting() }
         processes = [:]
         twins = [:]
@@ -175,6 +186,8 @@ package final class SimulatedCluster: @unchecked Sendable {
         let current = registry.table.entries(since: 0).first { $0.key == "map" }
         let change = RegistryChange(key: "map", expected: current?.revision ?? 0, value: Array(map.json().utf8))
         _ = registry.table.replace([change])
+        self.map = map
+        onMap(map)
         log("map \(registry.table.revision): \(map.shards.map { map.members(of: $0).joined(separator: ",") })")
         tellNodes()
     }
@@ -238,6 +251,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             cluster: identity,
             pool: pool,
             data: data,
+            asideFolder: asideFolder(name),
             startedAt: instant(),
             times: times,
             ablations: ablations,
@@ -328,6 +342,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// A view was written. One that begins empty is right only if no process lives that had the records.
     func changed(_ shard: Int, from old: ShardView?, to view: ShardView) {
         viewCount += 1
+        onView(shard, old, view)
         log("shard \(shard): view \(view.number) of \(names(view.members)), joining \(names(view.joining))")
         guard view.memorySince == view.number, let old, !old.members.isEmpty else { return }
         var loss = Loss(shard: shard, span: Span(0, 0), remains: .all, repeatsCalls: mayRepeatCalls(of: shard))

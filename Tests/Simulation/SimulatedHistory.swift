@@ -55,6 +55,7 @@ package struct SimulatedHistory: Sendable {
         cluster.hasDisks = scenario.hasDisks
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? 1 : nil
         for line in scenario.lines { cluster.log(line) }
+        let copies = CopyJudges(scenario, cluster)
         cluster.publish(scenario.lastMap)
         for name in scenario.nodes { cluster.start(name) }
         cluster.run(milliseconds: 2 * scenario.leaseMilliseconds)
@@ -69,14 +70,20 @@ package struct SimulatedHistory: Sendable {
         let faults = Faults(scenario, cluster)
         load.start()
         faults.start()
+        copies.start()
         if let standstill = scenario.standstill { run(through: standstill, cluster, load, faults) }
         cluster.run(milliseconds: UInt64(scenario.milliseconds) - (scenario.standstill?.startMilliseconds ?? 0))
+        copies.heal()
         faults.heal()
         var report = Report(scenario: faults.scenario)
         report.readGap = load.counts.readGap
         report.writeGap = load.counts.writeGap
         report.faults = faults.counts
+        if scenario.sickness != nil { report.faults["sick node"] = 1 }
+        if scenario.hasOperator { report.faults["operator, and a lost machine"] = 1 }
+        if scenario.unmountMilliseconds != nil { report.faults["start without volumes"] = 1 }
         recover(cluster, load, clients, &report)
+        report.failures += copies.failures(report.scenario.lastMap, isSettled: report.replicasAfter > 0)
         judge(cluster, load, &report)
         return report
     }

@@ -43,6 +43,7 @@ package final class SimulatedProcess {
         cluster: ClusterIdentity,
         pool: MemoryPool,
         data: StoredData?,
+        asideFolder: any AsideFolder,
         startedAt: UInt64,
         times: ReplicationTimes,
         ablations: Set<Ablation>,
@@ -68,6 +69,7 @@ package final class SimulatedProcess {
             bucketCount: Self.bucketCount,
             log: data?.log,
             found: data?.found,
+            asideFolder: asideFolder,
             isDurableByDefault: isDurableByDefault,
             environment: environment,
             report: report

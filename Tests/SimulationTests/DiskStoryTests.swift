@@ -57,17 +57,20 @@ import Testing
         let (cluster, both) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
             $0.hasDisks = true
             $0.ablations = isRuleOff ? [.kept] : []
-            $0.unaskedCheckpoints = ["n1"]
+            $0.isDurableByDefault = false
         }
         #expect(cluster.set("key", "value", on: "n1") == "done")
+        cluster.run(milliseconds: 100)
         cluster.hang("n2")
         cluster.run(milliseconds: 5000)
         #expect(cluster.delete("key", on: "n1") == "done")
         cluster.run(milliseconds: 100_000)
+        cluster.flushesUnasked = false
         cluster.resume("n2")
         cluster.run(milliseconds: 3000)
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(both) }, story(cluster))
-        cluster.cutPower(["n1", "n2"])
+        for name in ["n1", "n2"] { cluster.crash(name) }
+        cluster.flushesUnasked = true
         restart(cluster, ["n1", "n2"])
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(both) }, story(cluster))
         #expect(cluster.get("key", on: "n1") == (isRuleOff ? "value" : "nothing"), story(cluster))
@@ -102,6 +105,8 @@ import Testing
         cluster.crash("n1")
         cluster.replaceDisk("n1")
         cluster.start("n1")
+        cluster.run(milliseconds: 1000)
+        _ = cluster.recover(1, without: "", on: "n1")
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
         #expect(cluster.get("key", on: "n1") == "nothing")
         let isTold = cluster.reports.contains {
@@ -137,7 +142,7 @@ import Testing
         cluster.start("n1")
         cluster.run(milliseconds: 3000)
         #expect(cluster.get("old", on: "n1") != "value", "it waits for n2")
-        #expect(cluster.recover(1, without: "n2", on: "n1").contains("OLDER ones, from the disk of n1"))
+        #expect(cluster.recover(1, without: "n2", on: "n1").contains("OLDER ones, from the copy of n1"))
         #expect(cluster.run(atMost: 10_000) { cluster.get("old", on: "n1") == "value" }, story(cluster))
         #expect(cluster.get("new", on: "n1") == "nothing")
         #expect(
@@ -191,6 +196,8 @@ import Testing
             #expect(cluster.processes["n1"]?.node.state(of: 1) == .waiting, story(cluster))
         }
         cluster.start("n2")
+        cluster.run(milliseconds: 1000)
+        if !isDamaged { #expect(cluster.recover(1, without: "", on: "n2").contains("from the copy of n2")) }
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
         #expect(cluster.get("key", on: "n1") == "precious", story(cluster))
         #expect(cluster.reports.contains { if case .lost = $0.event { true } else { false } })
@@ -221,7 +228,8 @@ import Testing
         cluster.replaceDisk("n1")
         cluster.start("n1")
         cluster.run(milliseconds: 3000)
-        #expect(cluster.recover(1, without: "n2", on: "n1").contains("all of its records are lost"))
+        if hasDisks { #expect(cluster.recover(1, without: "n2", on: "n1").contains("the missing disk of n1")) }
+        #expect(cluster.recover(1, without: hasDisks ? "" : "n2", on: "n1").contains("all of its records are lost"))
     }
 
     @Test func aNodeThatHasJustComeBackIsNotGivenUp() throws {
@@ -243,7 +251,7 @@ import Testing
         let next = try makeMap([["n2"]])
         cluster.publish(next)
         cluster.run(milliseconds: 3000)
-        #expect(cluster.processes["n2"]?.node.state(of: 1) == .joining)
+        #expect(cluster.processes["n2"]?.node.state(of: 1) != .serving)
         cluster.mendDisks()
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(next) }, story(cluster))
         cluster.cutPower(["n2"])

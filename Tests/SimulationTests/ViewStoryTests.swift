@@ -121,6 +121,8 @@ import Testing
 
         cluster.crash("n1")
         cluster.start("n1")
+        cluster.run(milliseconds: 1000)
+        _ = cluster.recover(1, without: "n2", on: "n1")
         cluster.run(milliseconds: 15_000)
         #expect(isRefused(cluster), "after a loss")
 

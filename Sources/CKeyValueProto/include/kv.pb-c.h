@@ -82,9 +82,9 @@ typedef enum _Kv__ShardCopy__Part {
   KV__SHARD_COPY__PART__DIGESTS = 1,
   KV__SHARD_COPY__PART__CALLS = 2,
   /*
-   * The records that the recipient found on its disk, for a shard that all members have lost from memory.
+   * The records that the recipient keeps without being a member, for a shard that all members have lost.
    */
-  KV__SHARD_COPY__PART__DISK = 3
+  KV__SHARD_COPY__PART__KEPT = 3
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_COPY__PART)
 } Kv__ShardCopy__Part;
 /*
@@ -787,7 +787,7 @@ struct  Kv__ShardCopy
    */
   uint64_t view;
   /*
-   * RECORDS: only those with a greater version.
+   * RECORDS and KEPT: only those with a greater version.
    */
   uint64_t since;
   /*
@@ -1182,6 +1182,9 @@ struct  Kv__RecoverRequest
 {
   ProtobufCMessage base;
   int32_t shard;
+  /*
+   * The node that is lost. Empty = the disks without which the shard's members have started are lost.
+   */
   char *without;
   /*
    * False = only tell what would happen.
@@ -1339,10 +1342,14 @@ struct  Kv__HeartbeatRequest
    * The sender's wall clock.
    */
   uint64_t wall_ms;
+  /*
+   * The recipient's answers do not reach the sender.
+   */
+  protobuf_c_boolean unanswered;
 };
 #define KV__HEARTBEAT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_request__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0 }
 
 
 struct  Kv__HeartbeatResponse
@@ -1370,10 +1377,15 @@ struct  Kv__HeartbeatResponse
    * The process is about to end, and takes no shards over.
    */
   protobuf_c_boolean leaving;
+  /*
+   * The nodes that have failed to answer this one in the last seconds.
+   */
+  size_t n_troubled;
+  char **troubled;
 };
 #define KV__HEARTBEAT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_response__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0 }
+    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0, 0,NULL }
 
 
 /*

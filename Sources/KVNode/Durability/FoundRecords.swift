@@ -5,11 +5,31 @@ package import KVStorage
 
 /// The records that a node finds on its disk at its start, by shard. The views decide whether they are used (R10).
 package struct FoundRecords: Sendable {
-    let stores: [Int: ShardStore]
+    private let stores: [Int: ShardStore]
     /// As the node registers it.
     package let disk: NodeRegistration.Disk
     /// For each shard, the newest version of its records.
-    let newestVersions: [Version]
+    private let newestVersions: [Version]
+    /// For each shard, `NodeNote.streamStarts`.
+    private let streamStarts: [UInt64]
+
+    var copies: [Int: KeptCopy] {
+        Dictionary(
+            uniqueKeysWithValues: stores.map { shard, store in
+                let mark = CopyMark(version: newestVersions[shard - 1], hasDiskDeadlines: true)
+                return (shard, KeptCopy(store: store, mark: mark, isByWallClock: true))
+            }
+        )
+    }
+
+    var origins: [Int: CopyOrigin] {
+        Dictionary(
+            uniqueKeysWithValues: stores.keys.map { shard in
+                let streamStart = shard <= streamStarts.count ? streamStarts[shard - 1] : 0
+                return (shard, CopyOrigin(streamStart: streamStart, newestView: newestVersions[shard - 1].view))
+            }
+        )
+    }
 
     /// Live records by shard.
     package var liveCounts: [Int: Int] { stores.mapValues { $0.statistics.liveCount } }
@@ -61,6 +81,7 @@ package struct FoundRecords: Sendable {
         for (store, horizon) in zip(stores, NodeNote.numbers(notes[NodeNote.horizons] ?? [])) {
             store.raiseHorizon(to: Version(rawValue: horizon))
         }
+        streamStarts = NodeNote.numbers(notes[NodeNote.streamStarts] ?? [])
         let faults = recovery.report.faults
         disk = NodeRegistration.Disk(
             incarnations: NodeNote.numbers(notes[NodeNote.incarnation] ?? []),

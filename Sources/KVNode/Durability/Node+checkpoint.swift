@@ -9,12 +9,12 @@ struct CheckpointRun {
     let number: Int
     let files: Checkpoint
     let appender: LogAppender
-    var shard = 1
-    /// What was found on the disk comes first: from there records move to the replica's own store.
-    var isOfTable = false
+    /// The shard that is being written; 0 = none yet.
+    var shard = 0
+    /// Its stores that are not written yet, and the position in the first one. What comes into another store is in the
+    /// log behind the checkpoint's beginning.
+    var stores: [ShardStore] = []
     var cursor = ScanCursor.start
-    /// What is being written.
-    var store: ShardStore?
 }
 
 /// How long the slices of all checkpoints took. A slice locks one stripe at a time, and requests for it wait meanwhile.
@@ -47,6 +47,7 @@ extension Node {
     /// - Returns: whether there is more to do now.
     package func advanceCheckpoint(isWanted: Bool = false) -> Bool {
         guard let log else { return false }
+        if advanceSettingAside(log) { return true }
         return log.checkpoint.withLock { run in
             noteRecordCounts(log)
             if run == nil {
@@ -55,7 +56,7 @@ extension Node {
             }
             do throws(DiskError) {
                 if try !advance(&run!, log) { return true }
-                log.records.setNote(NodeNote.horizons, to: NodeNote.bytes(horizons(log)))
+                log.records.setNote(NodeNote.horizons, to: NodeNote.bytes(horizons))
                 // An entry of which the checkpoint has a part is whole in the log once its shard's lock is free.
                 for shard in 1...shardCount { withStream(shard) { _ in } }
                 try run!.files.finish()
@@ -72,7 +73,7 @@ extension Node {
     private func beginCheckpoint(_ log: NodeLog, isWanted: Bool) -> CheckpointRun? {
         // A complete checkpoint claims that no record is missing. So wait until other disks have supplied the missing
         // ones.
-        if log.hasFoundLess, log.hasFound || replication.withLock(\.isMergingDisks) { return nil }
+        if log.hasFoundLess, replication.withLock(\.isDiskAwaited) { return nil }
         let isWorthIt = log.records.wantsCheckpoint(liveBytes: pool.allocatedBytes)
         if let shortage = log.shortage.withLock({ $0 }), environment.now < shortage.retryAt { return nil }
         guard isWanted || isWorthIt || log.needsCheckpoint || hasGivenShardsAway(log) else {
@@ -81,7 +82,7 @@ extension Node {
         }
         let number = log.checkpointBegins(now: environment.now)
         do throws(DiskError) {
-            let files = try log.records.beginCheckpoint(bytes: checkpointBytes(log))
+            let files = try log.records.beginCheckpoint(bytes: checkpointBytes)
             log.shortage.withLock { $0 = nil }
             return CheckpointRun(number: number, files: files, appender: files.makeAppender())
         } catch {
@@ -93,7 +94,7 @@ extension Node {
     private func failed(_ number: Int, _ error: DiskError, _ log: NodeLog) {
         log.checkpointEnded(number, isComplete: false)
         guard error.isFull else { return }
-        let bytes = checkpointBytes(log)
+        let bytes = checkpointBytes
         log.shortage.withLock { $0 = (bytes, environment.now + Self.retryMilliseconds) }
     }
 
@@ -108,8 +109,8 @@ extension Node {
     }
 
     /// About what the records take on the disk. The keys of tombstones are not counted anywhere, so they are guessed.
-    private func checkpointBytes(_ log: NodeLog) -> Int {
-        sums(log) { $0.liveBytes + 24 * $0.liveCount + 48 * $0.tombstoneCount }.reduce(0, +)
+    private var checkpointBytes: Int {
+        sums { $0.liveBytes + 24 * $0.liveCount + 48 * $0.tombstoneCount }.reduce(0, +)
     }
 
     /// Tells the next start how large its tables will be, whenever the memory has changed by a sixteenth.
@@ -117,28 +118,25 @@ extension Node {
         let (bytes, noted) = (pool.allocatedBytes, log.countedAtBytes.load(ordering: .relaxed))
         guard abs(bytes - noted) > noted / 16 else { return }
         log.countedAtBytes.store(bytes, ordering: .relaxed)
-        let counts = sums(log) { $0.liveCount + $0.tombstoneCount }
+        let counts = sums { $0.liveCount + $0.tombstoneCount }
         log.records.setNote(NodeNote.recordCounts, to: NodeNote.bytes(counts.map { UInt64($0) }))
     }
 
-    /// For each shard, over its replica and what was found of it.
-    private func sums(_ log: NodeLog, _ amount: (ShardStatistics) -> Int) -> [Int] {
-        (1...shardCount).map { shard in
-            withStores {
-                [log.found(shard), table.store(shard)?.takeUnretainedValue()]
-                    .reduce(0) { sum, store in sum + (store.map { amount($0.statistics) } ?? 0) }
-            }
-        }
+    /// For each shard, over its replica and its kept copy.
+    private func sums(_ amount: (ShardStatistics) -> Int) -> [Int] {
+        (1...shardCount).map { stores(of: $0).reduce(0) { $0 + amount($1.statistics) } }
     }
 
     /// - Returns: whether all shards are written.
     private func advance(_ run: inout CheckpointRun, _ log: NodeLog) throws(DiskError) -> Bool {
         if !run.files.hasRoom { try run.files.write() }
+        if run.stores.isEmpty {
+            if run.shard == shardCount { return true }
+            run.shard += 1
+            run.stores = stores(of: run.shard)
+        }
+        guard let store = run.stores.first else { return false }
         let next = withStores { () -> ScanCursor? in
-            let store = run.isOfTable ? table.store(run.shard)?.takeUnretainedValue() : log.found(run.shard)
-            if run.cursor == .start { run.store = store }
-            // What has come into another store since is in the log behind the checkpoint's beginning.
-            guard let store, store === run.store else { return nil }
             let (start, work) = (environment.stopwatch, environment.workNanoseconds)
             defer {
                 log.slices.withLock {
@@ -148,36 +146,36 @@ extension Node {
                     )
                 }
             }
-            return store.scan(from: run.cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
-                // What was found has its deadlines by the wall clock already.
-                let deadline =
-                    run.isOfTable
-                    ? log.byWallClock(MonotonicTime(milliseconds: $0.expiresAt)).milliseconds : $0.expiresAt
-                run.appender.append(
-                    LogRecord(key: $0.key, value: $0.value, version: $0.version, deadline: deadline, kind: $0.kind)
-                )
-                return true
-            }
+            return writeSlice(of: store, run.shard, from: run.cursor, to: run.appender, log)
         }
         run.cursor = next ?? .start
-        if next == nil {
-            if run.isOfTable { run.shard += 1 }
-            run.isOfTable.toggle()
+        if next == nil { run.stores.removeFirst() }
+        return false
+    }
+
+    /// Appends the next records of one of a shard's stores. Call it in `withStores`.
+    /// - Returns: where the next slice begins; nil = the store is written, or retired.
+    func writeSlice(
+        of store: ShardStore,
+        _ shard: Int,
+        from cursor: ScanCursor,
+        to appender: LogAppender,
+        _ log: NodeLog
+    ) -> ScanCursor? {
+        if store.isRetired.load(ordering: .sequentiallyConsistent) { return nil }
+        let isByWallClock = isByWallClock(store, of: shard)
+        return store.scan(from: cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
+            let deadline =
+                isByWallClock ? $0.expiresAt : log.byWallClock(MonotonicTime(milliseconds: $0.expiresAt)).milliseconds
+            appender.append(
+                LogRecord(key: $0.key, value: $0.value, version: $0.version, deadline: deadline, kind: $0.kind)
+            )
+            return true
         }
-        return run.shard > shardCount
     }
 
     /// For each shard, the version of the newest tombstone that the checkpoint lacks.
-    private func horizons(_ log: NodeLog) -> [UInt64] {
-        withStores {
-            (1...shardCount).map { shard in
-                max(
-                    log.found(shard)?.horizon.rawValue ?? 0,
-                    table.store(shard)?.takeUnretainedValue().horizon.rawValue ?? 0
-                )
-            }
-        }
-    }
+    private var horizons: [UInt64] { (1...shardCount).map { stores(of: $0).map(\.horizon.rawValue).max() ?? 0 } }
 }
 
 /// Small facts that the log keeps beside the records.
@@ -186,6 +184,8 @@ enum NodeNote {
     static let incarnation = "incarnation"
     /// The version of each shard's newest removed tombstone.
     static let horizons = "horizons"
+    /// For each shard, the first view of the stream to which the disk's records belong.
+    static let streamStarts = "stream-starts"
     /// About how many records each shard has.
     static let recordCounts = "record-counts"
 

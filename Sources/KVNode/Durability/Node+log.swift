@@ -25,10 +25,24 @@ extension Node {
     func flush(_ flushes: [ShardFlush], _ completion: @escaping @Sendable () -> Void) {
         @Sendable func end(isDurable: Bool) {
             for flush in flushes { withStream(flush.shard) { $0.end(flush, isDurable: isDurable) } }
+            if !isDurable, log != nil { step(.diskFailed(flushes.map(\.shard))) }
             completion()
         }
         guard let log else { return end(isDurable: false) }
         log.whenFlushed(lossCount: flushes.compactMap(\.lossCount).min() ?? diskLosses, end)
+    }
+
+    /// R17: tells the coordinator how the disk does. Called at each tick.
+    func watchDisk() {
+        guard let log else { return }
+        let isHung = log.countWaiting(milliseconds: ReplicationTimes.tick) >= times.diskHang
+        let condition = DiskCondition(
+            works: log.records.state.takesLiveRecords && !isHung,
+            isBehind: log.unflushed(now: environment.now) > times.diskLag
+        )
+        if condition != replication.withLock({ $0.disk }) { step(.disk(condition)) }
+        guard isHung else { return }
+        step(.diskFailed((1...shardCount).filter { withStream($0) { $0.flushAsked > $0.disk.flushed } }))
     }
 
     /// How often this node's disk has dropped records.

@@ -1,10 +1,9 @@
 import KVCore
 import KVDiskLog
 import KVSharding
-import KVStorage
 import Synchronization
 
-/// The node's log, and the records that its disk held at the start.
+/// The node's log, and what waits for it.
 final class NodeLog: Sendable {
     /// A callback that waits until all earlier records of the log are on the disk.
     private struct Barrier: Sendable {
@@ -26,10 +25,11 @@ final class NodeLog: Sendable {
         var failureCount = 0
         /// A write has asked for the next flush.
         var isFlushWanted = false
-        /// What the disk held, by shard, until the shard's view says what becomes of it.
-        var found: [Int: ShardStore]
-        /// Shards whose found records have been used or discarded.
-        var taken: Set<Int> = []
+        /// For how long durable writes have waited without the end of a flush, in milliseconds.
+        var waited: UInt64 = 0
+        /// `NodeNote.streamStarts`, and whether the log has to note it again.
+        var streamStarts: [UInt64]
+        var hasNewStreamStart = false
         /// Shards of which the disk has records that count no more, and the checkpoint that leaves them out.
         var outdated: [Int: Int] = [:]
         /// The checkpoints that have begun.
@@ -43,8 +43,8 @@ final class NodeLog: Sendable {
     let isDurableByDefault: Bool
     /// Some records were missing on the disk at the start.
     let hasFoundLess: Bool
-    /// The newest version that the disk held at the start, for each shard.
-    private let foundVersions: [Version]
+    let asideFolder: (any AsideFolder)?
+    let aside = Mutex(AsideWork())
     /// For threads without a handler, which take turns (`Node.withStores`).
     let appender: LogAppender
     let checkpoint = Mutex<CheckpointRun?>(nil)
@@ -67,13 +67,21 @@ final class NodeLog: Sendable {
     private static let maxFailures = 4
     private static let wallToleranceMilliseconds: UInt64 = 1000
 
-    init(_ records: RecordLog, _ found: FoundRecords?, isDurableByDefault: Bool, now: MonotonicTime) {
+    init(
+        _ records: RecordLog,
+        _ found: FoundRecords?,
+        shardCount: Int,
+        asideFolder: (any AsideFolder)?,
+        isDurableByDefault: Bool,
+        now: MonotonicTime
+    ) {
         self.records = records
         self.isDurableByDefault = isDurableByDefault
         hasFoundLess = found.map { $0.disk.state != .whole } ?? false
-        foundVersions = found?.newestVersions ?? []
+        self.asideFolder = asideFolder
         appender = records.makeAppender()
-        state = Mutex(State(found: found?.stores ?? [:]))
+        let noted = NodeNote.numbers(records.note(NodeNote.streamStarts) ?? [])
+        state = Mutex(State(streamStarts: (0..<shardCount).map { $0 < noted.count ? noted[$0] : 0 }))
         completeAt = Atomic(now)
     }
 
@@ -105,6 +113,9 @@ final class NodeLog: Sendable {
         let number = state.withLock { state in
             state.flushCount += 1
             state.isFlushWanted = false
+            if exchange(&state.hasNewStreamStart, with: false) {
+                records.setNote(NodeNote.streamStarts, to: NodeNote.bytes(state.streamStarts))
+            }
             return state.flushCount
         }
         let isFlushed = records.flush(now: now.milliseconds)
@@ -112,6 +123,7 @@ final class NodeLog: Sendable {
         let barriers = state.withLock { state in
             state.failureCount = isFlushed ? 0 : state.failureCount + 1
             guard isFlushed || state.failureCount >= Self.maxFailures else { return [Barrier]() }
+            state.waited = 0
             let outdated = state.outdated
             let isOver = { (barrier: Barrier) in barrier.flushCount < number && !barrier.needsCheckpoint(outdated) }
             let barriers = state.barriers.filter(isOver)
@@ -124,6 +136,15 @@ final class NodeLog: Sendable {
 
     /// How long the disk has been behind the memory, in milliseconds.
     func unflushed(now: MonotonicTime) -> UInt64 { now.milliseconds(since: completeAt.load(ordering: .relaxed)) }
+
+    /// Counts running time, so that a pause of the process is not taken for one of the disk.
+    /// - Returns: for how long durable writes have waited without the end of a flush, in milliseconds.
+    func countWaiting(milliseconds: UInt64) -> UInt64 {
+        state.withLock { state in
+            state.waited = state.barriers.contains { $0.shard == nil } ? state.waited + milliseconds : 0
+            return state.waited
+        }
+    }
 
     // MARK: Deadlines
 
@@ -141,22 +162,14 @@ final class NodeLog: Sendable {
         return WallTime(milliseconds: UInt64(max(1, wall)))
     }
 
-    // MARK: What the disk held
+    // MARK: Copies
 
-    func found(_ shard: Int) -> ShardStore? { state.withLock { $0.found[shard] } }
-
-    func newestFound(_ shard: Int) -> Version { shard <= foundVersions.count ? foundVersions[shard - 1] : .none }
-
-    func removeFound(_ shard: Int) {
+    /// The disk's records of the shard belong to this stream from now on.
+    func noteStreamStart(_ view: UInt64, of shard: Int) {
         state.withLock { state in
-            if state.found.removeValue(forKey: shard) != nil { state.taken.insert(shard) }
+            if exchange(&state.streamStarts[shard - 1], with: view) != view { state.hasNewStreamStart = true }
         }
     }
-
-    /// What the disk held of the shard has become a replica, or is forgotten.
-    func isTaken(_ shard: Int) -> Bool { state.withLock { $0.taken.contains(shard) } }
-
-    var hasFound: Bool { state.withLock { !$0.found.isEmpty } }
 
     /// The node has given up records of a shard that are still on its disk. If it gets the shard again, they must not
     /// come back.

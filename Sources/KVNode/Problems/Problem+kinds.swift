@@ -19,6 +19,8 @@ extension Problem {
 
         // Records and shards.
         case recordsLost = "records_lost"
+        case disksMissing = "disks_missing"
+        case copySetAside = "copy_set_aside"
         case registryFails = "registry_fails"
         case tooFewMembers = "too_few_members"
         case shardsWait = "shards_wait"
@@ -60,6 +62,43 @@ extension Problem {
             loss.text,
             remedy: "restore a backup if you need them"
                 + (isAvoidable ? "; servers with --data-dir keep them on disks" : "")
+        )
+    }
+
+    static func disksMissing(of nodes: [String], shards: [Int]) -> Problem {
+        Problem(
+            .disksMissing,
+            .critical,
+            about: .shards,
+            nodes: nodes,
+            shards: shards,
+            "not served, since \(nodes.listed) started without the data directory that has the records",
+            remedy: "mount it, and start again; only if it is lost for good: shardkv recover --without-disks"
+        )
+    }
+
+    static func copiesSetAside(_ shards: [Int], at node: String, in path: String) -> Problem {
+        Problem(
+            .copySetAside,
+            .notice,
+            about: .shards,
+            nodes: [node],
+            shards: shards,
+            "\(node) has set aside records that the cluster may lack",
+            remedy: "on its machine, shardkv restore --if-absent \(path)/set-aside-* brings them back, also deleted "
+                + "ones; then remove those directories"
+        )
+    }
+
+    static func cannotSetAside(_ shards: [Int], at node: String, _ reason: String) -> Problem {
+        Problem(
+            .copySetAside,
+            .warning,
+            about: .shards,
+            nodes: [node],
+            shards: shards,
+            "\(node) stays out, since it cannot set aside records that the cluster may lack (\(reason))",
+            remedy: "make room on its disk"
         )
     }
 
@@ -121,7 +160,7 @@ extension Problem {
             .diskFails,
             .critical,
             nodes: [node],
-            "the disk of \(node) is full: durable writes are refused",
+            "the disk of \(node) is full, so it takes no durable writes",
             remedy: "make room"
         )
     }
@@ -131,7 +170,7 @@ extension Problem {
             .diskFails,
             .critical,
             nodes: [node],
-            "the disk of \(node) fails, and durable writes are refused: \(reason)",
+            "the disk of \(node) fails, so it takes no durable writes: \(reason)",
             remedy: "repair or replace the disk"
         )
     }

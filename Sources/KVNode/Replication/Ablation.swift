@@ -12,12 +12,26 @@ package enum Ablation: String, Sendable, CaseIterable {
     case wait
     /// R8: a replica that is being dropped goes on getting grants.
     case regrant
+    /// R8: a node drops a member that the other nodes hear as quickly as any other.
+    case dispute
+    /// R8: a node does not tell another one that its answers are missing.
+    case deafness
+    /// R9: a returning replica trusts the entries that it had not committed.
+    case tailSuspects = "tail-suspects"
+    /// R9: a mark counts though the member has removed newer tombstones.
+    case markHorizon = "mark-horizon"
+    /// R9: a mark counts though the shard has lost its memory since.
+    case markStream = "mark-stream"
     /// R9: a joining replica copies from a member that does not know it.
     case copyView = "copy-view"
     /// R9: a returning replica leaves records on its disk that were never committed.
     case suspects
     /// R10: whatever a node finds on its disk counts, also what an earlier process left there.
     case diskIncarnation = "disk-incarnation"
+    /// R10: a shard goes on by itself though its members have started without their disks.
+    case missingDisks = "missing-disks"
+    /// R10: older copies are merged without regard to the horizon of the newest one.
+    case newestCopy = "newest-copy"
     /// R12: a process starts without asking the running ones.
     case admission
     /// R14: a replica joins before its disk has what it copied, and nothing else.
@@ -26,6 +40,12 @@ package enum Ablation: String, Sendable, CaseIterable {
     case tombstones
     /// R14: a durable write waits only for the primary's disk.
     case flushed
+    /// R15: a dropped replica erases its records.
+    case keepCopy = "keep-copy"
+    /// R16: a copy that knows more than its shard is brought up to date like any other.
+    case setAside = "set-aside"
+    /// R17: a replica stays though its disk fails.
+    case failedDisk = "failed-disk"
     /// S1: a write whose condition fails makes no entry.
     case entryForEveryWrite = "entry-for-every-write"
     /// S1: each replica ends a value by its own clock.

@@ -8,6 +8,7 @@ import Synchronization
 /// of it.
 struct ShardCopier: Sendable {
     typealias Completion = @Sendable (Result<Void, RPCError>) -> Void
+    typealias Step = @Sendable (@escaping Completion) -> Void
 
     let node: Node
     let shard: Int
@@ -51,7 +52,8 @@ struct ShardCopier: Sendable {
                 let (members, isRepair) = node.replication.withLock { $0.urgency(of: shard) }
                 @Sendable func next() {
                     guard !page.nextPageToken.isEmpty else { return completion(.success(())) }
-                    guard token.isEmpty, part.part == .records else {
+                    // A replica that catches up needs little, so it does not wait behind whole copies.
+                    guard token.isEmpty, part.part == .records, part.since.isNone, part.buckets.isEmpty else {
                         return copy(part, from: page.nextPageToken, visit: visit, completion)
                     }
                     node.copies.takeTurn(members: members) {
@@ -62,11 +64,25 @@ struct ShardCopier: Sendable {
                     }
                 }
                 let pause =
-                    part.part == .disk
+                    part.part == .kept
                     ? 0 : node.copies.pause(after: bytes, isRepair: isRepair, now: node.environment.now)
                 if pause == 0 { next() } else { node.environment.after(milliseconds: pause, next) }
             } catch { completion(.failure(error)) }
         }
+    }
+
+    /// Copies all records of a part. The horizon says that the replica has the last word on all older versions, so it
+    /// comes with the last page.
+    func copyAll(_ part: ShardCopy.Part, _ completion: @escaping Completion) {
+        copy(
+            ShardCopy(part: part, view: view),
+            visit: { if $0.nextPageToken.isEmpty { _ = raiseHorizon(to: $0.horizon) } },
+            completion
+        )
+    }
+
+    func raiseHorizon(to version: Version) -> Result<Void, RPCError> {
+        withStore { .success($0.raiseHorizon(to: version)) } ?? .failure(.replicaEnded)
     }
 
     /// Merges a page: the greater version of a key wins.
@@ -81,8 +97,7 @@ struct ShardCopier: Sendable {
         }
         let (context, pool) = (node.context, node.pool)
         let isStored = withStore { store in
-            store.raiseHorizon(to: page.horizon)
-            return page.values.allSatisfy { value in
+            page.values.allSatisfy { value in
                 // R13: the replicas of a full shard may hold a little more than the limit, and so may this one.
                 let hasRoom = pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
                 return put(value, in: store, ignoresLimit: hasRoom, context)
@@ -137,7 +152,7 @@ struct ShardCopier: Sendable {
     }
 
     /// Runs steps one after the other, until one fails.
-    static func run(_ steps: ArraySlice<@Sendable (@escaping Completion) -> Void>, _ completion: @escaping Completion) {
+    static func run(_ steps: ArraySlice<Step>, _ completion: @escaping Completion) {
         guard let step = steps.first else { return completion(.success(())) }
         step { result in
             if case .success = result { run(steps.dropFirst(), completion) } else { completion(result) }
@@ -156,12 +171,10 @@ extension Node {
         let copier = ShardCopier(self, shard: shard, from: source, view: joined)
         let losses = diskLosses
         copies.begin(shard, from: source, now: environment.now)
-        let pages: [@Sendable (@escaping ShardCopier.Completion) -> Void] = [
+        let pages: [ShardCopier.Step] = [
             { [self] next in
-                guard let log, let found = log.found(shard) else {
-                    return copier.copy(ShardCopy(part: .records, view: joined), next)
-                }
-                DifferenceCopy(copier, log, found).run(next)
+                guard let mark = withStream(shard, { $0.mark }) else { return copier.copyAll(.records, next) }
+                catchUp(copier, from: mark, next)
             },
             { [self] next in
                 if ablations.contains(.copyCalls) { return next(.success(())) }
@@ -186,17 +199,37 @@ extension Node {
         }
     }
 
+    /// R9: the replica began with a kept copy.
+    private func catchUp(_ copier: ShardCopier, from mark: CopyMark, _ completion: @escaping ShardCopier.Completion) {
+        // R14: the records that the replica need not copy must be on its disk too.
+        if let log, log.records.lossCount > 0, log.records.state != .healthy { log.outdate(copier.shard) }
+        copier.wait(until: { $0.isCaughtUp }) { [self] result in
+            guard case .success = result else { return completion(result) }
+            let (opening, streamStart) = withStream(copier.shard) { ($0.opening, $0.publication?.streamStart ?? 0) }
+            var mark = mark
+            // After a loss of its memory, the shard may lack records that were committed.
+            if mark.version.view < streamStart, !ablations.contains(.markStream) { mark.isExact = false }
+            CatchUp(copier, mark, view: max(copier.view, opening.view)).run(completion)
+        }
+    }
+
     // MARK: A new primary
 
-    func gather(_ shard: Int, view: UInt64, from name: String, isOfDisk: Bool) {
+    func gather(_ shard: Int, view: UInt64, from name: String, _ part: GatheredPart) {
         let copier = ShardCopier(self, shard: shard, from: name, view: view)
         let losses = diskLosses
         @Sendable func end(_ isDone: Bool) { step(.gathered(shard: shard, view: view, node: name, isDone: isDone)) }
-        guard isOfDisk else { return gatherTail(copier, end) }
         @Sendable func keep(_ result: Result<Void, RPCError>) {
             if case .success = result { whenKept(shard, since: losses, end) } else { end(false) }
         }
-        if name == self.name { mergeFound(copier, keep) } else { copier.copy(ShardCopy(part: .disk, view: view), keep) }
+        switch part {
+        case .tail: gatherTail(copier, end)
+        case .copy: copier.copyAll(.kept, keep)
+        case .newerRecords:
+            let horizon = copier.withStore { $0.horizon } ?? .none
+            copier.copy(ShardCopy(part: .kept, view: view, since: horizon), keep)
+        case .ownDisk: keep(.success(()))
+        }
     }
 
     /// S7. An answer counts only in the view that it was given in, and before this replica orders.
@@ -232,26 +265,5 @@ extension Node {
             }
             if isTaken, !response.entries.isEmpty { gatherTail(copier, end) } else { end(isTaken) }
         }
-    }
-
-    /// R10: what is left of this node's own disk, where the replica did not begin with it.
-    private func mergeFound(
-        _ copier: ShardCopier,
-        from cursor: ScanCursor = .start,
-        _ end: @escaping ShardCopier.Completion
-    ) {
-        guard let log, let found = log.found(copier.shard) else { return end(.success(())) }
-        var page = GetShardContentsResponse()
-        page.horizon = found.horizon
-        let wall = environment.wall
-        let next = found.scan(from: cursor, maxBytes: copies.pageBytes, budget: ShardCopier.sliceBudget) {
-            page.values.append(ShardValue($0, now: wall))
-            return true
-        }
-        do { try copier.take(page) } catch { return end(.failure(error)) }
-        if let next { return environment.after(milliseconds: 1) { self.mergeFound(copier, from: next, end) } }
-        log.removeFound(copier.shard)
-        reclamation.retire(found)
-        end(.success(()))
     }
 }

@@ -24,6 +24,7 @@ extension Node {
         tickStreams()
         if !hasRoom { reportFullMemory() }
         planIfDue()
+        watchDisk()
         log?.noteClocks(now: environment.now, wall: environment.wall)
         upkeep.othersUnflushed.store(replication.withLock { $0.longestUnflushed }, ordering: .relaxed)
     }
@@ -62,6 +63,9 @@ extension Node {
 
     package var isHandoverPending: Bool { replication.withLock { $0.isHandoverPending } }
 
+    /// The shards that have no member left if this process ends now.
+    package var lastHeldShards: [Int] { replication.withLock { $0.lastHeldShards } }
+
     /// Why the newest map was refused, for the status; empty = it is in force.
     package func setMapError(_ message: String) { info.statusInputs.withLock { $0.mapError = message } }
 
@@ -97,8 +101,8 @@ extension Node {
     /// - Returns: false = it concerns others, and is done without the lock.
     private func perform(_ action: ReplicationAction, _ outcome: inout Outcome) -> Bool {
         switch action {
-        case .host(let shard, let fromDisk): host(shard, fromDisk: fromDisk)
-        case .forgetDisk(let shard): forgetDisk(shard)
+        case .host(let shard, let usesCopy): host(shard, usesCopy: usesCopy)
+        case .eraseCopy(let shard): eraseCopy(shard)
         case .drop(let shard): drop(shard)
         case .publish(let shard, let publication): publish(shard, publication)
         case .lease(let shard, let until): table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed)
@@ -107,7 +111,7 @@ extension Node {
             response.unflushedMilliseconds = log?.unflushed(now: environment.now) ?? 0
             outcome.heartbeat = response
         case .answerRecover(let response): outcome.recovery = response
-        case .report, .askForGrant, .replace, .readRegistry, .findEnded, .copy, .gather: return false
+        case .report, .askForGrant, .replace, .readRegistry, .findEnded, .copy, .gather, .setAside: return false
         }
         return true
     }
@@ -127,9 +131,9 @@ extension Node {
                 if !ended.isEmpty { self.step(.ended(ended)) }
             }
         case .copy(let shard, let joined, let source): copy(shard, joined: joined, from: source)
-        case .gather(let shard, let view, let name, let isOfDisk):
-            gather(shard, view: view, from: name, isOfDisk: isOfDisk)
-        case .host, .forgetDisk, .drop, .publish, .lease, .answerHeartbeat, .answerRecover: break
+        case .gather(let shard, let view, let name, let part): gather(shard, view: view, from: name, part)
+        case .setAside(let name): setAside(name)
+        case .host, .eraseCopy, .drop, .publish, .lease, .answerHeartbeat, .answerRecover: break
         }
     }
 

@@ -15,6 +15,12 @@ struct Peer: Sendable {
     /// When its last heartbeat arrived, and from which of its processes.
     var askedAt = MonotonicTime.zero
     var askingProcess: UInt64 = 0
+    /// When its last heartbeat arrived that did not complain of missing answers.
+    var hearsAt = MonotonicTime.zero
+    /// When it last failed to answer this node.
+    var troubledAt: MonotonicTime?
+    /// The nodes that have lately failed to answer it.
+    var troubled: [String] = []
     /// Until when it lets this node read, and which of its processes said so.
     var grantUntil = MonotonicTime.zero
     var grantingProcess: UInt64 = 0
@@ -38,6 +44,10 @@ struct Peer: Sendable {
     var askAt = MonotonicTime.zero
     /// It answered heartbeats but no Store; until then it counts as silent.
     var stuckUntil = MonotonicTime.zero
+    /// When the first of those Stores was sent.
+    var stuckSince = MonotonicTime.zero
+    /// From when on a Store that succeeds ends its silence again.
+    var pardonAt = MonotonicTime.zero
     /// Its state at the last tick.
     var isSilent = false
     var isReported = false

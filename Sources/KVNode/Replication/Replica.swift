@@ -2,6 +2,17 @@ import KVCore
 import KVSharding
 import KVWire
 
+/// Where a kept copy comes from.
+struct CopyOrigin: Sendable {
+    /// The first view of the stream that filled it.
+    var streamStart: UInt64
+    /// For a copy from the disk: the view of its newest record.
+    var newestView: UInt64 = 0
+    /// R13: the node's memory did not suffice to bring it up to date.
+    var isInTheWay = false
+    var isBeingSetAside = false
+}
+
 /// What a node knows of one shard, and its own replica, if it has one.
 struct Replica: Sendable {
     let shard: Int
@@ -14,6 +25,11 @@ struct Replica: Sendable {
     var change: UInt64 = 0
     var learnedAt = MonotonicTime.zero
 
+    /// The records that the node keeps without a replica (R15); nil = none.
+    var copy: CopyOrigin?
+    /// Since when nothing keeps the shard, whose members are lost, from going on.
+    var recoverableAt: MonotonicTime?
+
     // MARK: This node's replica
 
     /// The view in which it joined; 0 = there is no replica here.
@@ -21,10 +37,8 @@ struct Replica: Sendable {
     /// It has everything that was acknowledged before it joined.
     var isComplete = false
     var memberSince = MonotonicTime.zero
-    /// It began with what the node's disk held.
-    var isFromDisk = false
-    /// What the node's disk held of the shard is gone, or has become a replica.
-    var hasForgottenDisk = false
+    /// Its disk has failed a durable write, so it leaves as soon as it may (R17).
+    var hasFailedDisk = false
     /// A copy from another replica is under way.
     var isCopying = false
     var copyAttempts = 0
@@ -62,6 +76,8 @@ struct Replica: Sendable {
     var isInDoubt = false
     /// Nodes whose copies an operator has declared lost.
     var givenUp: Set<String> = []
+    /// An operator has declared the disks lost without which its members have started.
+    var hasGivenUpDisks = false
 
     init(shard: Int) { self.shard = shard }
 

@@ -4,18 +4,6 @@ import KVWire
 
 /// Gets the records that a joining replica (R9) or a new primary (S7) lacks.
 extension ReplicationCoordinator {
-    /// Forgets the records found on the disk once the shard runs without them and they cannot shorten a copy.
-    mutating func forgetDiskIfPossible(_ shard: Int) {
-        let replica = replicas[shard - 1]
-        guard incarnation > 0, !replica.hasForgottenDisk, let view = replica.view, let map else { return }
-        let isWanted = !isLeaving && map.members(of: shard).contains(node)
-        if replica.joined == 0 ? isWanted : !replica.isComplete { return }
-        let isAwaited = (view.members + view.recovering).contains { $0.node == node && $0.incarnation < incarnation }
-        if isAwaited { return }
-        actions.append(.forgetDisk(shard))
-        change(shard) { $0.hasForgottenDisk = true }
-    }
-
     mutating func copyIfNeeded(_ shard: Int) {
         let replica = replicas[shard - 1]
         guard replica.joined > 0, !replica.isComplete, !replica.isCopying, !replica.givesUp, let view = replica.view
@@ -26,10 +14,6 @@ extension ReplicationCoordinator {
             return
         }
         let source = sources[(shard + replica.copyAttempts) % sources.count]
-        if view.recovering.isEmpty, peers[peerIndex[source]!].clockAhead.magnitude > Self.clockMilliseconds {
-            // The disk's deadlines may be wrong by as much, and digests do not show that.
-            actions.append(.forgetDisk(shard))
-        }
         copyCount += 1
         change(shard) { $0.isCopying = true }
         actions.append(.copy(shard: shard, joined: replica.joined, source: source))
@@ -57,10 +41,6 @@ extension ReplicationCoordinator {
                 if error.reason == .memoryFull { replica.givesUp = true }
             }
         }
-        // What was found on the disk takes memory too: the next copy goes without it.
-        if replicas[shard - 1].givesUp, replicas[shard - 1].view?.recovering.isEmpty == true {
-            actions.append(.forgetDisk(shard))
-        }
         let attempts = replicas[shard - 1].copyAttempts
         if case .failure(let error) = result, error.reason != .notReady || attempts > 8, attempts & (attempts - 1) == 0
         {
@@ -75,11 +55,13 @@ extension ReplicationCoordinator {
     mutating func gatherIfNeeded(_ shard: Int) {
         let replica = replicas[shard - 1]
         guard isPrimary(replica), !replica.isReady, let view = replica.view else { return }
-        let isRecovery = !view.recovering.isEmpty
-        let others =
-            isRecovery
-            ? view.recovering.filter { $0.node != node || !replica.isFromDisk } : replica.others(than: node)
-        let missing = others.map(\.node).filter { !replica.gathered.contains($0) }
+        let others = view.recovering.isEmpty ? view.replicas : view.recovering
+        var missing = others.map(\.node).filter { $0 != node && !replica.gathered.contains($0) }
+        if missing.isEmpty, !view.recovering.isEmpty, !replica.gathered.contains(node) {
+            // R15: a kept copy that is not among the merged ones is worse than they are.
+            if replica.copy?.isBeingSetAside == false { eraseCopy(shard) }
+            missing = [node]
+        }
         if missing.isEmpty {
             change(shard) { $0.isReady = true }
             return
@@ -90,8 +72,15 @@ extension ReplicationCoordinator {
         }
         for name in missing where !replica.gathering.contains(name) {
             change(shard) { $0.gathering.insert(name) }
-            actions.append(.gather(shard: shard, view: view.number, node: name, isOfDisk: isRecovery))
+            actions.append(.gather(shard: shard, view: view.number, node: name, part(of: name, in: view)))
         }
+    }
+
+    private func part(of name: String, in view: ShardView) -> GatheredPart {
+        if view.recovering.isEmpty { return .tail }
+        if name == node { return .ownDisk }
+        let hasNewest = newestCopy(among: view.recovering, of: view)?.replica.node == node
+        return hasNewest && !ablations.contains(.newestCopy) ? .newerRecords : .copy
     }
 
     mutating func gathered(_ shard: Int, view: UInt64, from name: String, isDone: Bool) {

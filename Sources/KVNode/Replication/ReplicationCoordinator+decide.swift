@@ -25,6 +25,7 @@ extension ReplicationCoordinator {
         let decision = decideReplicas(replica, assigned: map.members(of: replica.shard))
         guard case .change(var next) = decision else { return decision }
         next.minMembers = minMembers(of: next, replica)
+        if let view = replica.view { next.former = former(after: view, in: next, replica) }
         return .change(next)
     }
 
@@ -42,12 +43,7 @@ extension ReplicationCoordinator {
             guard wanted.contains(node) else { return .stay }
             return .change(emptyView(after: replica.view, wanted))
         }
-        if isLost(view, replica) {
-            let decision = decideAfterLoss(view, replica, wanted)
-            guard case .change(var next) = decision else { return decision }
-            next.loss = next.began == next.number ? loss(from: view, to: next) : view.loss
-            return .change(next)
-        }
+        if isLost(view, replica) { return decideAfterLoss(view, replica, wanted) }
         if view.member(node)?.joined == replica.joined { return decideAsMember(view, replica, wanted, assigned) }
         if view.joiner(node)?.joined == replica.joined { return decideWhileJoining(view, replica, wanted) }
         return decideFromOutside(view, replica, wanted)
@@ -64,7 +60,7 @@ extension ReplicationCoordinator {
         var next = view
         next.number += 1
         if !view.recovering.isEmpty {
-            // R10: it answers when it has merged all disks.
+            // R10: it answers when it has merged all copies.
             next.recovering = []
             return replica.isReady ? .change(next) : .stay
         }
@@ -81,6 +77,7 @@ extension ReplicationCoordinator {
             case .goes(let isCertain):
                 if isCertain
                     || !mayBeNew(member, since: replica.learnedAt) && !defers(to: member, since: replica.learnedAt)
+                        && !isDisputed(member)
                 {
                     next.members.removeAll { $0 == member }
                 } else {
@@ -96,7 +93,7 @@ extension ReplicationCoordinator {
             }
         }
         if replica.mayHandOver, let members = preferredOrder(replica) { next.members = members }
-        if !wanted.contains(node), canLeave(next, wanted) {
+        if !wanted.contains(node) && canLeave(next, wanted) || replica.hasFailedDisk && mayLeaveForDisk(node, next) {
             if next.members[0].node == node {
                 // S7: it hands over in one view and goes in the next.
                 next.members.append(next.members.removeFirst())
@@ -111,6 +108,7 @@ extension ReplicationCoordinator {
             return .change(next)
         }
         if isPrimary(replica), minMembers(of: next, replica) != view.minMembers { return .change(next) }
+        if isPrimary(replica), !view.former.isEmpty, isComplete(next, of: replica.shard) { return .change(next) }
         // If the outcome of a proposal is unknown, propose even the same replicas, to supersede it.
         if next.hasSameReplicas(as: view) && !replica.isInDoubt { return waits ? .wait : .stay }
         return .change(next)
@@ -128,6 +126,17 @@ extension ReplicationCoordinator {
         return isReplaced || isLeaving && view.joining.isEmpty
     }
 
+    /// R17: the shard takes durable writes without this replica.
+    func mayLeaveForDisk(_ name: String, _ view: ShardView) -> Bool {
+        guard hasDisk(name), !ablations.contains(.failedDisk) else { return false }
+        if view.joiner(name) != nil { return true }
+        let good = view.members.count { member in
+            let isBehind = member.node == node ? disk.isBehind : peers[peerIndex[member.node]!].isDiskBehind
+            return member.node != name && member.hasDisk && !isBehind
+        }
+        return good >= max(1, view.minMembers)
+    }
+
     /// R8: a replica that may still read is not dropped.
     private func fate(of member: ShardView.Replica) -> Fate {
         if ended.contains(member.process) { return .goes(isCertain: true) }
@@ -141,18 +150,39 @@ extension ReplicationCoordinator {
 
     /// R8: a node that is cut off from most others is probably the faulty one, so it lets them act first.
     private func defers(to member: ShardView.Replica, since learnedAt: MonotonicTime) -> Bool {
-        let others = peers.indices.filter { index in
-            map?.nodes[peers[index].name] != nil && peers[index].contactAt > .zero
-                && !ended.contains(peers[index].process)
-        }
+        let others = knownPeers
         // One node that answers heartbeats and nothing else is no sign of that, and would never act.
-        let stuck = others.count { now < peers[$0].stuckUntil && now <= peers[$0].contactAt + times.silence }
+        let stuck = others.count { isSilent($0) && now <= min(peers[$0].contactAt, peers[$0].askedAt) + times.silence }
         guard 2 * (others.count(where: isSilent) - (stuck == 1 ? 1 : 0)) > others.count else { return false }
         let peer = peers[peerIndex[member.node]!]
         // The member lives, and this node cannot reach it. The member will drop this node.
         let isAsking = peer.askingProcess == member.process && now < peer.askedAt + times.lease
         if isAsking && peer.askedAt > peer.contactAt + times.silence { return true }
         return others.count > 1 && now < max(learnedAt, min(peer.contactAt, peer.askedAt), awakeAt) + times.isolation
+    }
+
+    /// R8: no other node has trouble with this member, so the fault may be this node's.
+    private func isDisputed(_ member: ShardView.Replica) -> Bool {
+        let others = knownPeers.map { peers[$0] }.filter { $0.name != member.node }
+        guard !others.isEmpty, !isOver(member), !ablations.contains(.dispute) else { return false }
+        let heard = others.filter { now < $0.contactAt + times.isolation }
+        if heard.contains(where: { $0.troubled.contains(member.node) }) { return false }
+        // They hear the member better than this node. So the member stays, and drops this node if it has to.
+        if heard.contains(where: { $0.troubled.contains(node) }) { return true }
+        let peer = peers[peerIndex[member.node]!]
+        let isStuck = now < peer.stuckUntil
+        let since = max(awakeAt, min(peer.contactAt, peer.hearsAt, isStuck ? peer.stuckSince : .max))
+        let isAsking = !isStuck && now < peer.askedAt + times.lease
+        let isSure = !heard.isEmpty && !heard.contains(where: isTroubled) && !isAsking
+        return now < since + (isSure ? times.muteness : times.isolation)
+    }
+
+    /// The nodes of the map that have answered, and are not known to have ended.
+    private var knownPeers: [Int] {
+        peers.indices.filter { index in
+            map?.nodes[peers[index].name] != nil && peers[index].contactAt > .zero
+                && !ended.contains(peers[index].process)
+        }
     }
 
     // MARK: Joining (R9)
@@ -162,7 +192,9 @@ extension ReplicationCoordinator {
         var next = view
         next.number += 1
         next.joining.removeAll { $0.node == node }
-        if !wanted.contains(node) || replica.givesUp { return .change(next) }
+        if !wanted.contains(node) || replica.givesUp || replica.hasFailedDisk && mayLeaveForDisk(node, view) {
+            return .change(next)
+        }
         guard replica.isComplete else { return .stay }
         next.members.append(mine)
         return .change(next)
@@ -170,7 +202,12 @@ extension ReplicationCoordinator {
 
     private func decideFromOutside(_ view: ShardView, _ replica: Replica, _ wanted: [String]) -> Decision {
         guard wanted.contains(node), let registration = registrations[node] else { return .stay }
-        guard now >= replica.joinAt else { return .wait }
+        // R17: a node stays out until its disk works.
+        guard view.recovering.isEmpty, disk.works || ablations.contains(.failedDisk) else { return .stay }
+        if let copy = replica.copy, copy.isBeingSetAside || knowsMore(copy, than: view) { return .wait }
+        // A shard that refuses writes has nothing to lose by a replica that fails again.
+        let shortest = replica.learnedAt + times.rejoin.lowerBound
+        guard now >= (view.hasTooFewMembers ? min(shortest, replica.joinAt) : replica.joinAt) else { return .wait }
         var next = view
         next.number += 1
         if let earlier = view.member(node) {
@@ -179,14 +216,7 @@ extension ReplicationCoordinator {
         }
         guard next.members.allSatisfy({ isInContact($0.node) }) else { return .wait }
         next.joining.removeAll { $0.node == node }
-        next.joining.append(
-            ShardView.Replica(
-                node: node,
-                incarnation: incarnation,
-                process: registration.node.process,
-                joined: next.number
-            )
-        )
+        next.joining.append(self.replica(of: node, registration, joined: next.number))
         return .change(next)
     }
 
@@ -210,8 +240,11 @@ extension ReplicationCoordinator {
         return now > heardAt + times.silence || now < peers[index].stuckUntil || isMute(index)
     }
 
-    /// Its requests do not arrive, so it can neither get a grant nor send writes.
+    /// It has lately failed to answer this node.
+    func isTroubled(_ peer: Peer) -> Bool { peer.troubledAt.map { now < $0 + times.isolation } ?? false }
+
+    /// Its requests do not arrive, or their answers do not. So it can neither get a grant nor send writes.
     private func isMute(_ index: Int) -> Bool {
-        now > max(peers[index].askedAt, peers[index].knownSince, awakeAt) + times.muteness
+        now > max(peers[index].hearsAt, peers[index].knownSince, awakeAt) + times.muteness
     }
 }

@@ -7,6 +7,7 @@ import KVWire
 extension ReplicationCoordinator {
     mutating func look(at index: Int) {
         let isSilent = isSilent(index)
+        if isSilent { peers[index].troubledAt = now }
         if isSilent != peers[index].isSilent {
             peers[index].isSilent = isSilent
             markShards(of: peers[index].name)
@@ -32,7 +33,8 @@ extension ReplicationCoordinator {
         guard now >= findEndedAt else { return }
         var processes: Set<UInt64> = []
         for shard in waiting.union(changing) {
-            for replica in replicas[shard - 1].view?.replicas ?? [] {
+            guard let view = replicas[shard - 1].view else { continue }
+            for replica in view.replicas + view.recovering + view.former.map(\.replica) {
                 if replica.process != process && !ended.contains(replica.process) { processes.insert(replica.process) }
             }
         }
@@ -47,6 +49,7 @@ extension ReplicationCoordinator {
         switch result {
         case .failure(let error):
             noteLink(index, sentAt: sentAt, failure: error)
+            if sentAt >= awakeAt { peers[index].troubledAt = now }
             // After a timeout it asks again at once: the node may have stood still for a moment.
             peers[index].askAt = sentAt + times.heartbeat / 2
             // The connection broke: perhaps the process has ended, which the system knows at once.
@@ -65,6 +68,7 @@ extension ReplicationCoordinator {
             }
             peers[index].knownChange = response.change
             peers[index].isLeaving = response.isLeaving
+            peers[index].troubled = response.troubled
             if response.isGranted {
                 // R7: a grant counts from the time at which the heartbeat was sent.
                 let start = ablations.contains(.sentAt) ? now : sentAt
@@ -80,7 +84,7 @@ extension ReplicationCoordinator {
                 markShards(of: name)
             }
             peers[index].flushedAt = sentAt.earlier(by: response.unflushedMilliseconds)
-            let isDiskBehind = response.unflushedMilliseconds > 5 * times.lease
+            let isDiskBehind = response.unflushedMilliseconds > times.diskLag
             if peers[index].isDiskBehind != isDiskBehind {
                 peers[index].isDiskBehind = isDiskBehind
                 markShards(of: name)
@@ -116,7 +120,7 @@ extension ReplicationCoordinator {
         guard incarnation > 0 else { return }
         for index in peers.indices where peers[index].isCalled && !peers[index].isAsked && now >= peers[index].askAt {
             peers[index].isAsked = true
-            let request = HeartbeatRequest(
+            var request = HeartbeatRequest(
                 node: node,
                 process: process,
                 incarnation: incarnation,
@@ -124,6 +128,8 @@ extension ReplicationCoordinator {
                 knownChange: peers[index].knownChange,
                 wallMilliseconds: wall.milliseconds
             )
+            request.isUnanswered =
+                now > max(peers[index].heardAt, awakeAt) + times.lease && !ablations.contains(.deafness)
             actions.append(.askForGrant(node: peers[index].name, request))
         }
     }
@@ -145,6 +151,8 @@ extension ReplicationCoordinator {
         let index = peer(request.node)
         heard(of: index, process: request.process)
         (peers[index].askedAt, peers[index].askingProcess) = (now, request.process)
+        if !request.isUnanswered { peers[index].hearsAt = now }
+        response.troubled = peers.filter { isTroubled($0) && map?.nodes[$0.name] != nil }.map(\.name)
         let known = request.knownProcess == process ? request.knownChange : 0
         let isBehind = request.knownProcess != process || known < changeCount
         if isBehind { response.views = replicas.compactMap { $0.change > known ? $0.viewEntry : nil } }
@@ -169,8 +177,17 @@ extension ReplicationCoordinator {
         // R8: the request's time ran out while this process stood still.
         guard now >= awakeAt + times.silence else { return }
         let index = peer(name)
+        if now >= peers[index].stuckUntil { peers[index].stuckSince = now.earlier(by: times.silence) }
         peers[index].stuckUntil = now + 2 * times.lease
         peers[index].link.noteOutage(now: now)
+        markShards(of: name)
+    }
+
+    /// R8: one late Store drops nobody. A second one soon after does.
+    mutating func answered(_ name: String) {
+        let index = peer(name)
+        guard now < peers[index].stuckUntil, now >= peers[index].pardonAt else { return }
+        (peers[index].stuckUntil, peers[index].pardonAt) = (.zero, now + times.isolation)
         markShards(of: name)
     }
 

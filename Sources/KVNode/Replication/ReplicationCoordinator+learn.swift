@@ -34,12 +34,12 @@ extension ReplicationCoordinator {
 
     private mutating func take(_ registration: NodeRegistration, of name: String, incarnation number: UInt64) {
         registrations[name] = Registration(node: registration, incarnation: number, learnedAt: now)
+        forgetGivenUp(name)
         if name == node {
             if registration.process == process { incarnation = number } else if incarnation > 0 { isReplaced = true }
             markAll()
         } else {
             _ = peer(name)
-            forgetGivenUp(name)
             markShards(of: name)
         }
     }
@@ -54,7 +54,9 @@ extension ReplicationCoordinator {
         }
         setDropping(shard, [])
         changeCount += 1
-        for replica in view.replicas where replica.node != node { _ = peer(replica.node) }
+        for replica in view.replicas + view.recovering + view.former.map(\.replica) where replica.node != node {
+            _ = peer(replica.node)
+        }
         let wasPrimary = isPrimary(replicas[shard - 1])
         let mine = view.replica(node).flatMap { $0.incarnation == incarnation && incarnation > 0 ? $0 : nil }
         let joined = mine?.joined ?? 0
@@ -66,7 +68,7 @@ extension ReplicationCoordinator {
             replica.learnedAt = now
             replica.isInDoubt = false
             replica.mayHandOver = false
-            replica.givenUp = []
+            (replica.givenUp, replica.hasGivenUpDisks, replica.recoverableAt) = ([], false, nil)
             if joined > 0, view.member(node) != nil, replica.memberSince == .zero {
                 replica.isComplete = true
                 replica.memberSince = now
@@ -91,28 +93,38 @@ extension ReplicationCoordinator {
     /// This node's replica ends, and another one begins, or none (R10).
     private mutating func replace(_ shard: Int, joined: UInt64, _ view: ShardView) {
         let old = replicas[shard - 1]
+        var copy = old.copy
         if old.joined > 0 {
             actions.append(.drop(shard))
             published[shard - 1] = nil
+            copy = copy ?? CopyOrigin(streamStart: old.view?.streamStart ?? 0, isInTheWay: old.givesUp)
+            if ablations.contains(.keepCopy) {
+                actions.append(.eraseCopy(shard))
+                copy = nil
+            }
         }
-        // One that joins leaves its disk to the primary, which merges it.
-        let isFromDisk = view.member(node) != nil && view.recovering.contains { $0.node == node }
-        if joined > 0 { actions.append(.host(shard, fromDisk: isFromDisk)) }
+        if joined > 0 {
+            // A joining replica corrects its copy (R9). A member begins only with one that the view merges (R10).
+            let isMerged = view.recovering.contains { $0.node == node }
+            let usesCopy = (view.joiner(node) != nil || isMerged) && copy?.isBeingSetAside == false
+            actions.append(.host(shard, usesCopy: usesCopy))
+            if usesCopy { copy = nil }
+        }
         if old.isCopying { copyCount -= 1 }
         // A replica that failed pauses before it joins again. One that the map has moved does not.
         let hasFailed = joined == 0 && old.joined > 0 && map?.members(of: shard).contains(node) == true
-        change(shard) { [times, now] replica in
+        change(shard) { [times, now, copy] replica in
             var next = Replica(shard: shard)
             next.view = old.view
-            next.hasForgottenDisk = old.hasForgottenDisk
+            next.copy = copy
             next.joined = joined
-            next.isFromDisk = isFromDisk
             // Where the shard began empty there is nothing to copy.
             next.isComplete = joined > 0 && view.began == joined
             if hasFailed {
                 let wasLong = old.memberSince > .zero && now > old.memberSince + times.rejoin.upperBound
+                let longest = old.givesUp ? times.longestRejoin : times.rejoin.upperBound
                 next.joinPause =
-                    wasLong ? 0 : min(times.rejoin.upperBound, max(times.rejoin.lowerBound, 2 * old.joinPause))
+                    wasLong ? 0 : min(longest, max(times.rejoin.lowerBound, 2 * old.joinPause))
                 next.joinAt = wasLong ? .zero : now + next.joinPause
             } else {
                 next.joinPause = old.joinPause

@@ -12,7 +12,8 @@ extension ReplicationCoordinator {
     static let clockMilliseconds: Int64 = 2000
 
     var problems: [Problem] {
-        lossProblems + waitingProblems + minimumProblems + (isReplaced ? [.nodeReplaced(node)] : []) + clockProblems
+        lossProblems + missingDiskProblems + waitingProblems + minimumProblems
+            + (isReplaced ? [.nodeReplaced(node)] : []) + clockProblems
             + exposures.map(Problem.exposed) + planning.problems
     }
 
@@ -30,6 +31,13 @@ extension ReplicationCoordinator {
         return shards.sorted { $0.value[0] < $1.value[0] }.map { loss, numbers in
             let isAvoidable = loss.disks.isEmpty && !loss.nodes.contains(where: hasDisk)
             return .recordsLost(loss, shards: numbers, isFresh: fresh.contains(loss), isAvoidable: isAvoidable)
+        }
+    }
+
+    private var missingDiskProblems: [Problem] {
+        replicas.compactMap { replica in
+            let nodes = replica.view.map { awaitedMissingDisks(of: $0, replica) } ?? []
+            return nodes.isEmpty ? nil : .disksMissing(of: nodes, shards: [replica.shard])
         }
     }
 

@@ -15,6 +15,7 @@ extension ReplicationCoordinator {
         }
         let others = replica.others(than: node).map(\.node)
         let isMember = view.member(node) != nil && view.recovering.isEmpty
+        let leaving = others.filter { mayLeaveForDisk($0, view) }
         let publication = Publication(
             role: ReplicaRole(
                 isMember: isMember,
@@ -24,13 +25,15 @@ extension ReplicationCoordinator {
             view: view.number,
             viewEntry: replica.viewEntry,
             joined: replica.joined,
-            streamStart: max(view.began, view.memorySince),
+            streamStart: view.streamStart,
             isAfterLoss: view.memorySince > 0,
             isFirstMember: isPrimary(replica),
             tooFewMembers: view.hasTooFewMembers ? "shard \(shard): \(Self.tooFewMembers(view))" : nil,
             others: others,
             withoutDisk: others.filter { !hasDisk($0) },
-            withFailingDisk: others.filter { peers[peerIndex[$0]!].isDiskBehind },
+            withFailingDisk: others.filter { peers[peerIndex[$0]!].isDiskBehind && !leaving.contains($0) },
+            mayLeave: mayLeaveForDisk(node, view),
+            othersThatMayLeave: leaving,
             redirect: redirect
         )
         if published[shard - 1] == publication { return }

@@ -17,47 +17,63 @@ extension ReplicationCoordinator {
     func hasDisk(_ name: String) -> Bool { registrations[name]?.node.disk != nil }
 
     /// Its records are on a disk. Once its node is back, it is known whether they still are.
-    private func isOnDisk(_ replica: ShardView.Replica) -> Bool {
+    func isOnDisk(_ replica: ShardView.Replica) -> Bool {
         guard let registration = registrations[replica.node], let disk = registration.node.disk else { return false }
         return registration.incarnation <= replica.incarnation || disk.incarnations.contains(replica.incarnation)
             || ablations.contains(.diskIncarnation)
     }
 
+    mutating func noteRecoverable(_ shard: Int) {
+        let replica = replicas[shard - 1]
+        let mayGoOn = replica.view.map { isRecoverable($0, replica) } ?? false
+        replicas[shard - 1].recoverableAt = mayGoOn ? replica.recoverableAt ?? now : nil
+    }
+
+    private func isRecoverable(_ view: ShardView, _ replica: Replica) -> Bool {
+        isLost(view, replica) && awaitedCopies(of: view, replica).isEmpty
+            && awaitedMissingDisks(of: view, replica).isEmpty
+    }
+
     func decideAfterLoss(_ view: ShardView, _ replica: Replica, _ wanted: [String]) -> Decision {
         guard wanted.contains(node), let registration = registrations[node] else { return .stay }
-        // What it has copied counts, with the rest of what is on its disk.
-        if replica.isCopying { return .wait }
-        let joiner = view.joiner(node).flatMap { $0.joined == replica.joined ? $0 : nil }
-        let hasOtherJoiner = view.joining.contains { $0.node != node && !isOver($0) && isInContact($0.node) }
-        let isEarly = now < max(replica.learnedAt, startedAt) + 2 * times.lease
-        if joiner == nil && hasOtherJoiner && isEarly { return .wait }
-        let number = view.number + 1
-        guard awaitedDisks(of: view, replica).isEmpty else { return .wait }
+        guard isRecoverable(view, replica), replica.copy?.isBeingSetAside != true else { return .wait }
         var sources = completeDisks(of: view, replica)
-        if sources.isEmpty { sources = olderDisks(of: view, replica) }
-        if sources.isEmpty {
-            // What a joining replica has copied is all that is left.
-            if let joiner {
-                return .change(ShardView(number: number, members: [joiner], began: number, memorySince: number))
-            }
-            return .change(emptyView(after: view, wanted))
+        if sources.isEmpty { sources = olderCopies(of: view, replica) }
+        var next = emptyView(after: view, wanted)
+        if !sources.isEmpty {
+            // The node with the best copy has the least to fetch.
+            let newest = newestCopy(among: sources, of: view).map { [$0.replica.node] } ?? []
+            let best = (newest + wanted).first { name in wanted.contains(name) && sources.contains { $0.node == name } }
+            if let best, best != node, now < (replica.recoverableAt ?? now) + 2 * times.lease { return .wait }
+            // New versions must be above those of the copy, also if the registry has lost views.
+            let number = max(view.number, replica.copy?.newestView ?? 0) + 1
+            next = ShardView(
+                number: number,
+                members: [self.replica(of: node, registration, joined: number)],
+                recovering: sources,
+                began: sources.contains(where: \.isOutdated) ? number : view.began,
+                memorySince: number
+            )
         }
-        // A node that has a part of it copies less.
-        let best = wanted.first { name in sources.contains { $0.node == name } }
-        if joiner == nil, let best, best != node, isEarly { return .wait }
-        let mine = ShardView.Replica(
-            node: node,
-            incarnation: incarnation,
+        let hasLoss = next.began == next.number
+        next.loss = hasLoss ? loss(from: view, to: next) : view.loss
+        let leavesOut = holders(of: view).contains { $0.hasDisk && !isOnDisk($0) || replica.givenUp.contains($0.node) }
+        let merged = Set(sources.compactMap { registrations[$0.node]?.incarnation } + [incarnation])
+        next.gap = hasLoss || leavesOut ? .init(view: next.number, merged: merged.sorted()) : view.gap
+        return .change(next)
+    }
+
+    func replica(of name: String, _ registration: Registration, joined: UInt64) -> ShardView.Replica {
+        ShardView.Replica(
+            node: name,
+            incarnation: registration.incarnation,
             process: registration.node.process,
-            joined: number
-        )
-        let began = sources.contains(where: \.isOutdated) ? number : view.began
-        return .change(
-            ShardView(number: number, members: [joiner ?? mine], recovering: sources, began: began, memorySince: number)
+            joined: joined,
+            hasDisk: registration.node.disk != nil
         )
     }
 
-    func loss(from view: ShardView, to next: ShardView) -> ShardView.Loss {
+    private func loss(from view: ShardView, to next: ShardView) -> ShardView.Loss {
         ShardView.Loss(
             nodes: view.members.map(\.node).sorted(),
             disks: next.recovering.map(\.node).sorted(),
@@ -65,49 +81,70 @@ extension ReplicationCoordinator {
         )
     }
 
-    /// The replicas that had every acknowledged write, and left a disk. A primary that still merges those of others
-    /// does not count.
+    /// The replicas that had every acknowledged write. A primary that still merges the copies of others does not count.
+    private func holders(of view: ShardView) -> [ShardView.Replica] {
+        view.recovering.isEmpty ? view.members : view.recovering.filter { !$0.isOutdated }
+    }
+
+    /// Those of them that left a disk.
     private func disks(of view: ShardView, _ replica: Replica) -> [ShardView.Replica] {
-        (view.recovering.isEmpty ? view.members : view.recovering).filter {
-            isOnDisk($0) && !replica.givenUp.contains($0.node)
-        }
+        holders(of: view).filter { isOnDisk($0) && !replica.givenUp.contains($0.node) }
     }
 
     /// The members' disks that have all durable writes.
     func completeDisks(of view: ShardView, _ replica: Replica) -> [ShardView.Replica] {
-        let disks = disks(of: view, replica).filter { !$0.isOutdated }
+        let disks = disks(of: view, replica)
         // What a disk lacks may be the tombstones of what it has.
         let whole = disks.filter { registrations[$0.node]?.node.disk?.state == .whole }
         return whole.isEmpty ? disks.filter { registrations[$0.node]?.node.disk?.state == .incomplete } : whole
     }
 
-    /// The nodes that have to start before the shard goes on: its members, and if those have no complete disk, all
-    /// that may have an older one.
-    func awaitedDisks(of view: ShardView, _ replica: Replica) -> [String] {
+    /// The nodes that have to answer before the shard goes on: its members with disks, and if none of those is complete,
+    /// all that may have an older copy.
+    func awaitedCopies(of view: ShardView, _ replica: Replica) -> [String] {
         let members = disks(of: view, replica).filter { !isBack($0) }.map(\.node)
         guard members.isEmpty, completeDisks(of: view, replica).isEmpty else { return members }
-        return (map?.members(of: replica.shard) ?? []).filter {
-            $0 != node && hasDisk($0) && !isInContact($0) && !replica.givenUp.contains($0)
+        let owners = (map?.members(of: replica.shard) ?? []).filter(hasDisk)
+        return keepers(of: view).union(owners).sorted().filter {
+            $0 != node && !isInContact($0) && !replica.givenUp.contains($0)
         }
     }
 
-    /// The last resort: damaged disks, and disks of nodes that had left the shard before it was lost.
-    func olderDisks(of view: ShardView, _ replica: Replica) -> [ShardView.Replica] {
-        let names = Set(disks(of: view, replica).map(\.node) + (map?.members(of: replica.shard) ?? []))
-        return names.sorted().compactMap { name in
-            guard name == node || isInContact(name), let registration = registrations[name],
-                let disk = registration.node.disk, disk.incarnation > 0,
-                name != node || !replica.hasForgottenDisk
+    /// The members that have started without their disks, if the shard has no other complete one. The disks may only be
+    /// unmounted, so the shard waits for them, or for an operator.
+    func awaitedMissingDisks(of view: ShardView, _ replica: Replica) -> [String] {
+        guard isLost(view, replica), !replica.hasGivenUpDisks, !ablations.contains(.missingDisks),
+            completeDisks(of: view, replica).isEmpty
+        else { return [] }
+        return holders(of: view).filter { $0.hasDisk && !isOnDisk($0) && !replica.givenUp.contains($0.node) }
+            .map(\.node).sorted()
+    }
+
+    /// The nodes of which the view knows that they have records of the shard.
+    private func keepers(of view: ShardView) -> Set<String> {
+        Set((view.replicas + view.recovering + view.former.map(\.replica)).filter(hasCopy).map(\.node))
+    }
+
+    /// The last resort: damaged disks, and the copies of replicas that had left the shard, or were still joining.
+    func olderCopies(of view: ShardView, _ replica: Replica) -> [ShardView.Replica] {
+        let owners = (map?.members(of: replica.shard) ?? []).filter {
+            registrations[$0]?.node.disk?.incarnation ?? 0 > 0
+        }
+        return keepers(of: view).union(owners).sorted().compactMap { name in
+            guard name == node ? replica.copy != nil || replica.joined > 0 : isInContact(name),
+                let registration = registrations[name]
             else { return nil }
-            return .init(node: name, incarnation: disk.incarnation, process: registration.node.process, joined: 0)
+            return self.replica(of: name, registration, joined: 0)
         }
     }
 
-    /// This node's disk has a part of a shard, and the others' parts are still to come.
-    var isMergingDisks: Bool {
-        replicas.contains { replica in
-            replica.joined > 0 && replica.view?.recovering.contains { $0.node == node } == true
-        }
+    /// Of older copies, the one that was complete last.
+    func newestCopy(among sources: [ShardView.Replica], of view: ShardView) -> ShardView.Former? {
+        view.former.filter { former in
+            let old = former.replica
+            let isWhole = !isOver(old) || isOnDisk(old) && registrations[old.node]?.node.disk?.state == .whole
+            return former.leftIn > 0 && isWhole && sources.contains { $0.node == old.node && $0.isOutdated }
+        }.max { $0.leftIn < $1.leftIn }
     }
 
     /// The node has started again, and read its disk.
@@ -121,12 +158,7 @@ extension ReplicationCoordinator {
         let number = view.map { $0.number + 1 } ?? ShardView.firstNumber(wallMilliseconds: wall.milliseconds)
         let members = wanted.compactMap { name -> ShardView.Replica? in
             guard name == node || isInContact(name), let registration = registrations[name] else { return nil }
-            return ShardView.Replica(
-                node: name,
-                incarnation: registration.incarnation,
-                process: registration.node.process,
-                joined: number
-            )
+            return replica(of: name, registration, joined: number)
         }
         return ShardView(number: number, members: members, began: number, memorySince: view == nil ? 0 : number)
     }

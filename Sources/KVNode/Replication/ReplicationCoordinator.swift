@@ -29,6 +29,8 @@ struct ReplicationCoordinator: Sendable {
     /// Another process has registered under this node's name since.
     var isReplaced = false
     var isLeaving = false
+    var leavingSince = MonotonicTime.zero
+    var disk = DiskCondition()
     var map: ShardMap?
     /// The revision of the map's entry.
     var epoch: UInt64 = 0
@@ -82,13 +84,16 @@ struct ReplicationCoordinator: Sendable {
     static let copiesMax = 16
     static let retryMilliseconds: UInt64 = 100
 
-    /// - Parameter process: random, greater than 0.
+    /// - Parameters:
+    ///   - process: random, greater than 0.
+    ///   - copies: what the node has found on its disk, by shard.
     init(
         node: String,
         process: UInt64,
         shardCount: Int,
         times: ReplicationTimes,
         ablations: Ablations = [],
+        copies: [Int: CopyOrigin] = [:],
         now: MonotonicTime
     ) {
         self.node = node
@@ -102,13 +107,14 @@ struct ReplicationCoordinator: Sendable {
         replicas = (1...shardCount).map { Replica(shard: $0) }
         published = Array(repeating: nil, count: shardCount)
         leases = Array(repeating: .zero, count: shardCount)
+        for (shard, copy) in copies { replicas[shard - 1].copy = copy }
     }
 
     mutating func step(_ input: ReplicationInput, now: MonotonicTime, wall: WallTime) -> [ReplicationAction] {
         self.now = max(self.now, now)
         self.wall = wall
         // R8: a stalled process could not hear the others. Any input may be the first after a stall.
-        if self.now > tickedAt + times.heartbeat { awakeAt = self.now }
+        if self.now > tickedAt + times.pause { awakeAt = self.now }
         switch input {
         case .registry(let entries): for entry in entries { take(entry) }
         case .replaced(let result): replaced(result)
@@ -126,6 +132,16 @@ struct ReplicationCoordinator: Sendable {
             gathered(shard, view: view, from: name, isDone: isDone)
         case .handedOver(let shard, let view): handedOver(shard, view: view)
         case .unanswered(let name): unanswered(name)
+        case .answered(let name): answered(name)
+        case .disk(let condition):
+            disk = condition
+            markAll()
+        case .diskFailed(let shards):
+            for shard in shards where replicas[shard - 1].joined > 0 && !replicas[shard - 1].hasFailedDisk {
+                change(shard) { $0.hasFailedDisk = true }
+                mark(shard)
+            }
+        case .setAside(let shard): eraseCopy(shard)
         case .raiseView(let shard, let above):
             change(shard) { $0.raiseAbove = max($0.raiseAbove, above) }
             mark(shard)
@@ -162,7 +178,8 @@ struct ReplicationCoordinator: Sendable {
     private mutating func reconcile(_ shard: Int) {
         waiting.remove(shard)
         changing.remove(shard)
-        forgetDiskIfPossible(shard)
+        settleCopy(shard)
+        noteRecoverable(shard)
         copyIfNeeded(shard)
         gatherIfNeeded(shard)
         if !replicas[shard - 1].isProposed {
@@ -187,16 +204,30 @@ struct ReplicationCoordinator: Sendable {
     }
 
     private mutating func leave() {
-        isLeaving = true
+        (isLeaving, leavingSince) = (true, now)
         markAll()
     }
 
-    /// This process holds records that others can take over, or reads that they wait for.
+    /// Another node takes over a shard of this process: as a member, or while it copies. A node that the map wants has a
+    /// moment to begin its copy.
     var isHandoverPending: Bool {
-        replicas.contains { replica in
+        let changedAt = replicas.reduce(leavingSince) { max($0, $1.learnedAt) }
+        return replicas.contains { replica in
             guard replica.joined > 0, let view = replica.view, view.member(node) != nil else { return false }
-            let successors = view.replicas.map(\.node) + (map?.members(of: replica.shard) ?? [])
-            return successors.contains { $0 != node && isInContact($0) && !peers[peerIndex[$0]!].isLeaving }
+            let wanted = now < changedAt + 2 * times.lease ? map?.members(of: replica.shard) ?? [] : []
+            return (view.replicas.map(\.node) + wanted).contains(where: isStaying)
         }
+    }
+
+    /// The shards of which this process is a member, and no other one that stays.
+    var lastHeldShards: [Int] {
+        replicas.filter { replica in
+            guard replica.joined > 0, let view = replica.view, view.member(node) != nil else { return false }
+            return !view.members.map(\.node).contains(where: isStaying)
+        }.map(\.shard)
+    }
+
+    private func isStaying(_ name: String) -> Bool {
+        name != node && isInContact(name) && !peers[peerIndex[name]!].isLeaving
     }
 }

@@ -25,6 +25,14 @@ enum ReplicationInput: Sendable {
     case handedOver(shard: Int, view: UInt64)
     /// A node does not answer Stores.
     case unanswered(node: String)
+    /// It has stored entries again.
+    case answered(node: String)
+    /// The condition of this node's disk has changed.
+    case disk(DiskCondition)
+    /// The disk has failed to take the durable writes of these shards, or lets them wait.
+    case diskFailed([Int])
+    /// The kept copy of the shard is set aside.
+    case setAside(shard: Int)
     /// The shard needs a view whose number is above this one. Only the primary acts on it.
     case raiseView(shard: Int, above: UInt64)
     /// The process is about to end.
@@ -37,12 +45,12 @@ enum ReplicationInput: Sendable {
 enum ReplicationAction: Sendable {
     // Local actions, which run before the next input.
 
-    /// Have a store for the shard: empty, or with what was on the disk.
-    case host(Int, fromDisk: Bool)
-    /// What was on the disk of a shard is not needed any more.
-    case forgetDisk(Int)
-    /// Forget the shard's records and its store.
+    /// Begin a replica of the shard: empty, or with the kept copy.
+    case host(Int, usesCopy: Bool)
+    /// End the shard's replica, and keep its records.
     case drop(Int)
+    /// The kept copy of a shard is not needed any more.
+    case eraseCopy(Int)
     /// After this action, no request uses the old state.
     case publish(Int, Publication)
     /// The end of a shard's lease. Until then, reads need no other replica.
@@ -60,8 +68,30 @@ enum ReplicationAction: Sendable {
     case findEnded([UInt64])
     /// Copy the shard from another node, for the replica that joined in this view.
     case copy(shard: Int, joined: UInt64, source: String)
-    /// Take over the tail of another replica, or what another node has found on its disk.
-    case gather(shard: Int, view: UInt64, node: String, isOfDisk: Bool)
+    /// As a new primary, take over what another node has.
+    case gather(shard: Int, view: UInt64, node: String, GatheredPart)
+    /// Write a kept copy to a directory of its own.
+    case setAside(AsideName)
+}
+
+/// What a new primary takes from a node.
+enum GatheredPart: Sendable {
+    /// S7.
+    case tail
+    /// R10: its kept copy.
+    case copy
+    /// The records of its kept copy above the primary's horizon. The primary's own copy is the better one below it.
+    case newerRecords
+    /// Nothing: the primary waits until its own disk has what it has merged, and nothing else.
+    case ownDisk
+}
+
+/// How a node's own disk does. A node without a disk has no trouble with it.
+struct DiskCondition: Sendable, Hashable {
+    /// It takes new records.
+    var works = true
+    /// It has lacked records for some seconds.
+    var isBehind = false
 }
 
 /// What the rest of the node knows of a shard.
@@ -83,9 +113,12 @@ struct Publication: Sendable, Hashable {
     var tooFewMembers: String?
     /// The other replicas' nodes.
     var others: [String] = []
-    /// Those of them that have no disk, and those whose disk fails.
+    /// Those of them that have no disk, and those that stay though their disk fails.
     var withoutDisk: [String] = []
     var withFailingDisk: [String] = []
+    /// R17: whether this replica leaves if its disk fails, and which other ones do.
+    var mayLeave = false
+    var othersThatMayLeave: [String] = []
     /// Where clients are sent.
     var redirect: View
 }
@@ -93,13 +126,13 @@ struct Publication: Sendable, Hashable {
 /// All nodes that had all records of a shard have lost them (R10).
 package struct RecordLoss: Sendable, Hashable {
     package var nodes: [String]
-    /// The nodes whose disks have older records, with which the shard goes on; none = it began empty.
+    /// The nodes that may have older records, with which the shard goes on; none = it began empty.
     package var disks: [String]
 
     package var text: String {
         disks.isEmpty
             ? "began empty, since \(nodes.listed) lost the records"
-            : "went on with older records, if the disk of \(disks.listed) had any, since \(nodes.listed) lost records"
+            : "went on with older records, if \(disks.listed) had any, since \(nodes.listed) lost records"
     }
 }
 
@@ -113,6 +146,8 @@ package enum ReplicationEvent: Sendable, Hashable {
     /// The others went on without this node.
     case wasDropped(shards: [Int])
     case lost(shards: [Int], RecordLoss)
+    /// A copy may have records that its shard lacks. It is at `path` now; nil = the node has no disk, so it is erased.
+    case setAside(shard: Int, records: Int, path: String?)
     case copyFailed(shard: Int, source: String, RPCError)
     case registryFailed(String)
     case registryBack

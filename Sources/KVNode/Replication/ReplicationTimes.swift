@@ -19,12 +19,22 @@ package struct ReplicationTimes: Sendable {
     package var settling: UInt64 { 3 * lease }
     /// How long a replica may take to flush a durable write.
     package var flush: UInt64 { 3 * lease }
+    /// A disk hangs when durable writes have waited for it so long.
+    package var diskHang: UInt64 { 2 * lease }
+    /// A disk that has lacked records for so long is behind.
+    package var diskLag: UInt64 { 5 * lease }
+    /// About how often the timers run.
+    package static let tick: UInt64 = 50
+    /// A process whose timers have not run for so long was paused.
+    package var pause: UInt64 { max(heartbeat, 3 * Self.tick / 2) }
     /// How long a large value may travel. Such messages have a connection of their own, so heartbeats pass them.
     package var bulk: UInt64 { 5 * lease }
     /// The longest that a node forwards or retries a request for a client, whatever its timeout.
     package var longestCall: UInt64 { 20 * lease }
     /// How long a node that was dropped waits before it joins again, at first and at most.
-    package var rejoin: ClosedRange<UInt64> { lease...60 * lease }
+    package var rejoin: ClosedRange<UInt64> { lease...8 * lease }
+    /// The same at most for a node that had no memory for its copy.
+    package var longestRejoin: UInt64 { 60 * lease }
 
     /// - Parameter lease: at least 100.
     package init(lease: UInt64 = 1000) {
@@ -33,6 +43,7 @@ package struct ReplicationTimes: Sendable {
         precondition(silence >= 2 * heartbeat, "one lost heartbeat is no silence")
         precondition(held < lease, "the holder stops before the grant is over")
         precondition(muteness > 2 * silence + heartbeat, "a node that waits for lost answers is not mute")
+        precondition(diskHang < flush, "a replica whose disk hangs leaves before it is dropped")
         precondition(isolation > muteness, "the larger side of a partition acts first")
         precondition(
             Sweeper.tombstoneRetentionMilliseconds > longestCall + 2 * bulk,

@@ -162,7 +162,8 @@ extension NodeHandler {
         guard isDurable else { return nil }
         let state = log.records.state
         if !(method == .delete ? state.takesTombstones : state.takesLiveRecords) || node.isDiskStalled(log) {
-            return .diskFails
+            // R17: the write fails on this disk, the replica leaves, and the next primary answers.
+            if stream.publication?.mayLeave != true { return .diskFails }
         }
         return stream.publication?.withFailingDisk.isEmpty ?? true ? nil : .noDisk(shard: stream.shard)
     }

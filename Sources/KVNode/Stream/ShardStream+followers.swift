@@ -46,12 +46,20 @@ extension ShardStream {
             disks.flushed = min(disks.flushed, followers[index].disk.flushed)
             disks.lost = max(disks.lost, followers[index].disk.lost)
         }
+        if !disks.lost.isNone, awaitsLeaving { disks.flushed = .none }
         return StreamProgress(
             generation: generation,
             commit: commit,
             acknowledged: acknowledged,
             disks: role.isPrimary ? disks : nil
         )
+    }
+
+    /// R17: a replica whose disk has failed is about to leave. The durable writes then succeed without it.
+    private var awaitsLeaving: Bool {
+        guard let publication else { return false }
+        return publication.mayLeave && !disk.lost.isNone
+            || followers.contains { !$0.disk.lost.isNone && publication.othersThatMayLeave.contains($0.node) }
     }
 
     /// There is a new entry.

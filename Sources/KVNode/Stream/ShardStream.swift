@@ -91,6 +91,8 @@ struct ShardStream: ~Copyable {
     /// What `StreamSettings.callBytes` has of `calls`.
     private var countedCallBytes = 0
     var witnessed = WitnessedSets()
+    /// The mark of the kept copy with which the replica began; nil = it began empty.
+    var mark: CopyMark?
     /// A joining replica has copied all records and calls.
     var hasAllPages = false
 
@@ -136,6 +138,7 @@ struct ShardStream: ~Copyable {
         precondition(next.view >= view, "views follow each other")
         let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
         (view, role, publication) = (next.view, next.role, next)
+        if role.isMember { mark = nil }
         hasEnoughMembers = next.tooFewMembers == nil
         if next.role.isMember || next.isFirstMember, last.view < next.streamStart { begin(in: next.streamStart) }
         if hasEnoughMembers { acknowledged = commit }

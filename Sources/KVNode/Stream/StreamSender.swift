@@ -34,6 +34,8 @@ final class StreamSender: @unchecked Sendable {
         /// The pauses in a row. A success counts only if it stores entries, or if nothing fails for a while.
         var failureCount = 0
         var failedAt = MonotonicTime.zero
+        /// A Store with entries has timed out, and none has succeeded since.
+        var isOverdue = false
     }
 
     private unowned(unsafe) let handler: NodeHandler
@@ -226,6 +228,10 @@ final class StreamSender: @unchecked Sendable {
         dueAt = .zero
         guard hasFailed else {
             if hasStored { (links[link].pause, links[link].failureCount) = (0, 0) }
+            if links[link].isOverdue, hasStored {
+                links[link].isOverdue = false
+                node.step(.answered(node: links[link].node))
+            }
             if !links[link].blocked.isEmpty { unblock(link) }
             return
         }
@@ -241,6 +247,7 @@ final class StreamSender: @unchecked Sendable {
         var isStuck = links[link].failureCount >= Self.maxFailures
         if case .failure(let error) = result, [.deadlineExceeded, .invalidArgument].contains(error.code) {
             isStuck = true
+            links[link].isOverdue = !flushes && error.code == .deadlineExceeded
         }
         if isCurrent, isStuck {
             node.step(.unanswered(node: links[link].node))

@@ -31,15 +31,15 @@ extension ShardCopy {
         case records = 0
         case digests = 1
         case calls = 2
-        /// The records that the recipient found on its disk, for a shard that all members have lost from memory.
-        case disk = 3
+        /// The records that the recipient keeps without being a member, for a shard that all members have lost.
+        case kept = 3
 
         /// A value that this version does not know counts as the first one.
         package init(_ value: Kv__ShardCopy__Part) {
             switch value.rawValue {
             case 1: self = .digests
             case 2: self = .calls
-            case 3: self = .disk
+            case 3: self = .kept
             default: self = .records
             }
         }

@@ -1383,7 +1383,7 @@ package struct ShardCopy: GeneratedMessage, Hashable {
     package var part: ShardCopy.Part
     /// The recipient must know this view, or a newer one.
     package var view: UInt64
-    /// RECORDS: only those with a greater version.
+    /// RECORDS and KEPT: only those with a greater version.
     package var since: Version
     /// RECORDS: only those of these buckets of the digests, a bit for each; empty = of all.
     package var buckets: [UInt8]
@@ -2403,6 +2403,7 @@ package struct GetViewRequest: GeneratedMessage, Hashable {
 /// An operator's word that a node will not come back with what it had of a shard.
 package struct RecoverRequest: GeneratedMessage, Hashable {
     package var shard: Int
+    /// The node that is lost. Empty = the disks without which the shard's members have started are lost.
     package var node: String
     /// False = only tell what would happen.
     package var isConfirmed: Bool
@@ -2829,6 +2830,8 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
     package var knownChange: UInt64
     /// The sender's wall clock.
     package var wallMilliseconds: UInt64
+    /// The recipient's answers do not reach the sender.
+    package var isUnanswered: Bool
 
     package init(
         node: String = "",
@@ -2836,7 +2839,8 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         incarnation: UInt64 = 0,
         knownProcess: UInt64 = 0,
         knownChange: UInt64 = 0,
-        wallMilliseconds: UInt64 = 0
+        wallMilliseconds: UInt64 = 0,
+        isUnanswered: Bool = false
     ) {
         self.node = node
         self.process = process
@@ -2844,6 +2848,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         self.knownProcess = knownProcess
         self.knownChange = knownChange
         self.wallMilliseconds = wallMilliseconds
+        self.isUnanswered = isUnanswered
     }
 
     package init(_ message: Kv__HeartbeatRequest) {
@@ -2853,10 +2858,11 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         self.knownProcess = message.known_process
         self.knownChange = message.known_change
         self.wallMilliseconds = message.wall_ms
+        self.isUnanswered = message.unanswered != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 57
+        var count = 60
         count += self.node.utf8.count
         return count
     }
@@ -2879,6 +2885,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         message.known_process = self.knownProcess
         message.known_change = self.knownChange
         message.wall_ms = self.wallMilliseconds
+        message.unanswered = self.isUnanswered ? 1 : 0
         return message
     }
 }
@@ -2897,6 +2904,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var unflushedMilliseconds: UInt64
     /// The process is about to end, and takes no shards over.
     package var isLeaving: Bool
+    /// The nodes that have failed to answer this one in the last seconds.
+    package var troubled: [String]
 
     package init(
         process: UInt64 = 0,
@@ -2907,7 +2916,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         wallMilliseconds: UInt64 = 0,
         hasRoom: Bool = false,
         unflushedMilliseconds: UInt64 = 0,
-        isLeaving: Bool = false
+        isLeaving: Bool = false,
+        troubled: [String] = []
     ) {
         self.process = process
         self.incarnation = incarnation
@@ -2918,6 +2928,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.hasRoom = hasRoom
         self.unflushedMilliseconds = unflushedMilliseconds
         self.isLeaving = isLeaving
+        self.troubled = troubled
     }
 
     package init(_ message: Kv__HeartbeatResponse) {
@@ -2930,12 +2941,15 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.hasRoom = message.has_room != 0
         self.unflushedMilliseconds = message.unflushed_ms
         self.isLeaving = message.leaving != 0
+        self.troubled = UnsafeBufferPointer(start: message.troubled, count: message.n_troubled).map { String(cString: $0!) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 66
+        var count = 73
         count += 7 * self.views.count
         for element in self.views { count += element.maxEncodedBytes }
+        count += 7 * self.troubled.count
+        for element in self.troubled { count += element.utf8.count }
         return count
     }
 
@@ -2961,6 +2975,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         message.has_room = self.hasRoom ? 1 : 0
         message.unflushed_ms = self.unflushedMilliseconds
         message.leaving = self.isLeaving ? 1 : 0
+        message.n_troubled = self.troubled.count
+        message.troubled = arena.list(self.troubled) { element, arena in arena.text(element) }
         return message
     }
 }

@@ -1,5 +1,6 @@
 import KVCore
 import KVDiskLog
+import KVNode
 
 /// The records of some data directories and backups.
 struct RecordArchive: Sendable {
@@ -29,13 +30,17 @@ struct RecordArchive: Sendable {
 
     private let disks: [(path: String, disk: FileDisk)]
 
+    /// A data directory brings the copies that its node has set aside.
     init(_ directories: [String]) throws(CommandFailure) {
         var disks: [(path: String, disk: FileDisk)] = []
-        for path in directories {
+        var paths = directories[...]
+        while let path = paths.popFirst() {
             do {
                 let disk = try FileDisk(path: path, creates: false)
                 disks.append((path, disk))
                 _ = try Recovery(disk: disk, identity: nil)
+                let aside = try disk.names().filter { AsideName($0) != nil }.map { "\(path)/\($0)" }
+                paths += aside.filter { !directories.contains($0) }
             } catch { throw CommandFailure("\(path): \(error)") }
         }
         self.disks = disks

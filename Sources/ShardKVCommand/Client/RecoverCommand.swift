@@ -15,14 +15,18 @@ struct RecoverCommand: AsyncParsableCommand {
         discussion: """
             A shard waits for a node that may have records which no other node has. If that node is lost for good, \
             this command ends the wait. It refuses while that node answers, or any node serves the shard. It first \
-            prints what will be lost, and asks. It needs the permission \
+            prints with which copy the shard will go on, and how old that is, and asks. It needs the permission \
             administer, or access to the registry: run it as the servers' user on their machine, or add their \
             --registry.
+
+            A shard also waits if its members have started without their data directories. Mount those, and start the \
+            nodes again. If the directories are lost for good, --without-disks ends the wait.
 
             EXAMPLES
               shardkv status                             # tells which shard waits, and for which node
               shardkv recover --shard 3 --without n2
               shardkv recover --without n2               # all shards that wait for n2
+              shardkv recover --without-disks            # all shards whose members have lost their disks
             """
     )
 
@@ -30,7 +34,10 @@ struct RecoverCommand: AsyncParsableCommand {
     var shard: Int?
 
     @Option(help: "The node whose data is lost.")
-    var without: String
+    var without: String?
+
+    @Flag(help: "The data directories are lost without which running nodes have started.")
+    var withoutDisks = false
 
     @Flag(help: "Do not ask.")
     var yes = false
@@ -39,13 +46,25 @@ struct RecoverCommand: AsyncParsableCommand {
     @OptionGroup var secret: ClusterSecretOption
     @OptionGroup var options: ClientOptions
 
+    private var lost: String { without ?? "the missing disks" }
+
+    func validate() throws {
+        guard without?.isEmpty != true, (without != nil) != withoutDisks else {
+            throw ValidationError("name what is lost: either --without NODE or --without-disks")
+        }
+    }
+
     func run() async throws {
         let status = try await askAllNodes()
         if let shard, !status.map.shards.contains(shard) {
             throw CommandFailure("there is no shard \(shard): the shard map has 1 to \(status.map.numShards)")
         }
         let answers = status.nodes.compactMap { try? $0.answer.get() }
-        let waiting = Set(answers.flatMap(\.shards).filter { $0.awaited.contains(without) }.map(\.shard)).sorted()
+        let waiting = Set(
+            answers.flatMap(\.shards).filter { shard in without.map(shard.awaited.contains) ?? (shard.state == .waiting)
+            }
+            .map(\.shard)
+        ).sorted()
         var registry = registry
         registry.location =
             registry.location
@@ -56,6 +75,7 @@ struct RecoverCommand: AsyncParsableCommand {
         var plans: [(shard: Int, nodes: [String])] = []
         for shard in shard.map({ [$0] }) ?? waiting {
             let plan = try await ask(servers, names, shard, isConfirmed: false)
+            if withoutDisks, self.shard == nil, !plan.contains(where: \.answer.applies) { continue }
             try requireLost(shard, status)
             guard let first = plan.first(where: \.answer.applies) else {
                 throw CommandFailure(plan.first?.answer.text ?? "no node of the shard map answers")
@@ -63,7 +83,7 @@ struct RecoverCommand: AsyncParsableCommand {
             try StandardStream.output.write("\(first.answer.text)\n")
             plans.append((shard, plan.filter(\.answer.applies).map(\.node)))
         }
-        if plans.isEmpty { throw CommandFailure("no node says that a shard waits for \(without): see shardkv status") }
+        if plans.isEmpty { throw CommandFailure("no node says that a shard waits for \(lost): see shardkv status") }
         guard try isConfirmed() else { throw CommandFailure("nothing was changed") }
         // A person may have taken minutes to answer.
         let latest = yes ? status : try await askAllNodes()
@@ -72,7 +92,7 @@ struct RecoverCommand: AsyncParsableCommand {
             guard try await ask(servers, nodes, shard, isConfirmed: true).contains(where: \.answer.applies) else {
                 throw CommandFailure("shard \(shard) was not changed: see shardkv status")
             }
-            try StandardStream.output.write("shard \(shard) goes on without \(without)\n")
+            try StandardStream.output.write("shard \(shard) goes on without \(lost)\n")
         }
     }
 
@@ -84,7 +104,7 @@ struct RecoverCommand: AsyncParsableCommand {
 
     /// A partitioned node sees the other nodes as lost. Only a caller that asks all nodes can detect this.
     private func requireLost(_ shard: Int, _ status: ClusterStatus) throws(CommandFailure) {
-        guard let objection = status.objection(toRecovering: shard, without: without) else { return }
+        guard let objection = status.objection(toRecovering: shard, without: without ?? "") else { return }
         throw CommandFailure("nothing was changed: \(objection); see shardkv status")
     }
 
@@ -160,7 +180,7 @@ struct RecoverCommand: AsyncParsableCommand {
         isConfirmed: Bool
     ) async throws(CommandFailure) -> [(node: String, answer: RecoverResponse)] {
         var answers: [(node: String, answer: RecoverResponse)] = []
-        let request = RecoverRequest(shard: shard, without: without, isConfirmed: isConfirmed)
+        let request = RecoverRequest(shard: shard, without: without ?? "", isConfirmed: isConfirmed)
         for name in names {
             let timeout = UInt32(clamping: options.plainTimeout.saturatedNanoseconds / 1_000_000)
             do throws(RPCError) {

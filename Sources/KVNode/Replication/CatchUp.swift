@@ -1,0 +1,201 @@
+import KVCore
+import KVDiskLog
+import KVStorage
+import KVWire
+import Synchronization
+
+/// Brings a joining replica that began with a kept copy up to date, in place (R9). It removes a record only when a
+/// member has shown that the record is wrong, so the copy is never worse than it was.
+///
+/// 1. Copy what is newer than the mark.
+/// 2. Find the suspects. An exact mark lists them, unless the member has removed a newer tombstone. Otherwise they are
+///    the records of all buckets whose digests differ.
+/// 3. Copy the buckets of the suspects. The member's record replaces a suspect, whatever its version.
+/// 4. Remove the suspects that the member lacks. The disk forgets them before the replica becomes a member.
+///
+/// It begins when the replica has committed its opening entry, and asks a member of that entry's view. So the member
+/// has every entry that a suspect could hide.
+final class CatchUp: Sendable {
+    /// How far the member's wall clock may be from the one by which this process has read its disk's deadlines.
+    private static let clockToleranceMilliseconds: UInt64 = 250
+
+    private let copier: ShardCopier
+    private let mark: CopyMark
+    /// The view of the opening entry.
+    private let view: UInt64
+    /// The suspects' keys and versions.
+    private let suspects: ShardStore
+    /// The buckets to copy.
+    private let buckets = Mutex(BucketSet(bits: []))
+    /// The replica may lack tombstones up to this version.
+    private let horizon = Mutex(Version.none)
+    private let hasWrongDeadlines = Atomic(false)
+
+    private var node: Node { copier.node }
+
+    init(_ copier: ShardCopier, _ mark: CopyMark, view: UInt64) {
+        self.copier = copier
+        self.mark = mark
+        self.view = view
+        suspects = ShardStore(pool: copier.node.pool, stripeCount: 1, bucketCount: 16)
+    }
+
+    /// After a failure another catch-up begins with the same mark.
+    func run(_ completion: @escaping ShardCopier.Completion) {
+        for (key, version) in mark.suspects where !node.ablations.contains(.tailSuspects) { suspect(key, version) }
+        let steps: [ShardCopier.Step] = [
+            { [self] in copier.copy(ShardCopy(part: .records, view: view, since: mark.version), visit: settle, $0) },
+            { [self] in findSuspects($0) },
+            { [self] in forEachSlice(of: suspects, addBucket, $0) },
+            { [self] next in
+                let buckets = buckets.withLock { $0 }
+                if buckets.isEmpty { return next(.success(())) }
+                copier.copy(ShardCopy(part: .records, view: view, buckets: buckets.bits), visit: settle, next)
+            },
+            { [self] in forEachSlice(of: suspects, discard, $0) },
+            { [self] in $0(copier.raiseHorizon(to: horizon.withLock { $0 })) },
+        ]
+        ShardCopier.run(steps[...]) { [self] result in
+            node.reclamation.retire(suspects)
+            completion(result)
+        }
+    }
+
+    // MARK: Suspects
+
+    private func findSuspects(_ completion: @escaping ShardCopier.Completion) {
+        let hasAllTombstones = horizon.withLock { $0 <= mark.version } || node.ablations.contains(.markHorizon)
+        if mark.isExact && hasAllTombstones { return completion(.success(())) }
+        // Digests show no tombstones.
+        horizon.withLock { $0 = max($0, mark.version) }
+        copier.copy(ShardCopy(part: .digests, view: view), visit: compare) { [self] result in
+            let (buckets, hasWrongDeadlines) = (buckets.withLock { $0 }, hasWrongDeadlines.load(ordering: .relaxed))
+            guard case .success = result, !buckets.isEmpty || hasWrongDeadlines else { return completion(result) }
+            guard let store = copier.withStore({ $0 }) else { return completion(.failure(.replicaEnded)) }
+            forEachSlice(
+                of: store,
+                where: { [copier] record in
+                    record.version.view < copier.view
+                        && (hasWrongDeadlines && record.expiresAt != 0 || store.isInBuckets(record.key, buckets))
+                },
+                { [self] key, version, _ in suspect(key, version) },
+                completion
+            )
+        }
+    }
+
+    @Sendable private func compare(_ page: GetShardContentsResponse) {
+        let (theirs, ours) = (page.wallMilliseconds, node.environment.now.milliseconds)
+        let isClockOff = max(theirs, ours) - min(theirs, ours) > Self.clockToleranceMilliseconds
+        hasWrongDeadlines.store(mark.hasDiskDeadlines && isClockOff, ordering: .relaxed)
+        guard let differences = copier.withStore({ $0.differences(from: page.digests) }) else { return }
+        buckets.withLock { $0 = differences }
+    }
+
+    private func suspect(_ key: [UInt8], _ version: Version) {
+        let outcome = withStripe(of: key, in: suspects) { stripe, key, hash in
+            stripe.merge(
+                key: key,
+                hash: hash,
+                fingerprint: RoutingHash.fingerprint(key),
+                value: UnsafeRawBufferPointer(start: nil, count: 0),
+                version: version,
+                expiresAt: 0,
+                kind: .live,
+                ignoresLimit: true,
+                now: 0
+            )
+        }
+        precondition(outcome != .outOfMemory, "the system has no memory left")
+    }
+
+    @Sendable private func addBucket(_ key: [UInt8], _ version: Version, _ store: ShardStore) {
+        withStripe(of: key, in: store) { stripe, key, hash in
+            guard stripe.find(key, hash: hash)?.version == version else { return }
+            buckets.withLock { store.addBucket(of: key, to: &$0) }
+        }
+    }
+
+    // MARK: The member's word
+
+    /// The page is merged already, so a suspect is in place only if it is right, or hides the right record.
+    @Sendable private func settle(_ page: GetShardContentsResponse) {
+        horizon.withLock { $0 = max($0, page.horizon) }
+        let (context, hasWrongDeadlines) = (node.context, hasWrongDeadlines.load(ordering: .relaxed))
+        _ = copier.withStore { store in
+            for value in page.values {
+                guard let version = withStripe(of: value.key, in: suspects, { $0.remove($1, hash: $2) }) else {
+                    continue
+                }
+                let isRemoved = remove(value.key, version, from: store) { own in
+                    own.version != value.version || own.kind != value.kind || hasWrongDeadlines && own.expiresAt != 0
+                }
+                guard isRemoved else { continue }
+                let isStored = copier.put(value, in: store, ignoresLimit: true, context)
+                precondition(isStored, "the system has no memory left")
+                // On the disk the suspect still hides it.
+                if !node.ablations.contains(.suspects) { node.log?.outdate(copier.shard) }
+            }
+        }
+    }
+
+    /// The member has no record of this key.
+    @Sendable private func discard(_ key: [UInt8], _ version: Version, _ store: ShardStore) {
+        guard remove(key, version, from: store, if: { _ in true }), let log = node.log else { return }
+        // Every later write of the key has a greater version than this tombstone.
+        key.withUnsafeBytes { key in
+            let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
+            _ = log.appender.append(LogRecord(key: key, value: nothing, version: version, deadline: 0, kind: .deleted))
+        }
+    }
+
+    // MARK: Stores
+
+    /// Removes the record of a key if it still has this version. Returns whether it did.
+    private func remove(_ key: [UInt8], _ version: Version, from store: ShardStore, if isWrong: (RecordView) -> Bool)
+        -> Bool
+    {
+        withStripe(of: key, in: store) { stripe, key, hash in
+            guard let own = stripe.find(key, hash: hash), own.version == version, isWrong(own) else { return false }
+            return stripe.remove(key, hash: hash) != nil
+        }
+    }
+
+    private func withStripe<Result>(
+        of key: [UInt8],
+        in store: ShardStore,
+        _ body: (Stripe, _ key: UnsafeRawBufferPointer, _ hash: UInt64) -> Result
+    ) -> Result {
+        key.withUnsafeBytes { key in
+            let hash = node.pool.hash(key)
+            let stripe = store.stripe(hash)
+            stripe.lock()
+            defer { stripe.unlock() }
+            return body(stripe, key, hash)
+        }
+    }
+
+    /// Shows `body` the chosen records of `source` with the replica's store, in slices between which requests go on.
+    private func forEachSlice(
+        of source: ShardStore,
+        from cursor: ScanCursor = .start,
+        where isChosen: @escaping @Sendable (RecordView) -> Bool = { _ in true },
+        _ body: @escaping @Sendable ([UInt8], Version, ShardStore) -> Void,
+        _ completion: @escaping ShardCopier.Completion
+    ) {
+        var next: ScanCursor?
+        let done: Void? = copier.withStore { store in
+            var records: [(key: [UInt8], version: Version)] = []
+            next = source.scan(from: cursor, maxBytes: .max, budget: ShardCopier.sliceBudget) { record in
+                if isChosen(record) { records.append((Array(record.key), record.version)) }
+                return false
+            }
+            for record in records { body(record.key, record.version, store) }
+        }
+        guard done != nil else { return completion(.failure(.replicaEnded)) }
+        guard let next else { return completion(.success(())) }
+        node.environment.after(milliseconds: 1) {
+            self.forEachSlice(of: source, from: next, where: isChosen, body, completion)
+        }
+    }
+}

@@ -1,0 +1,68 @@
+import KVCore
+import KVStorage
+import Synchronization
+
+/// How far a kept copy can be trusted (R9).
+struct CopyMark: Sendable {
+    /// The copy has most records up to this version.
+    var version: Version
+    /// `version` is a commit that the replica knew as a member. So the copy has all records up to it, and only
+    /// `suspects` may be wrong.
+    var isExact = false
+    /// The records of the entries that were not committed when the replica ended.
+    var suspects: [[UInt8]: Version] = [:]
+    /// The deadlines came from the disk, and no member's clock has confirmed them.
+    var hasDiskDeadlines = false
+}
+
+/// The records of a shard at a node that has no replica of it: of a replica that has ended, or from the disk.
+struct KeptCopy: Sendable {
+    let store: ShardStore
+    var mark: CopyMark
+    /// No replica of this process has used the store, so its deadlines are by the wall clock.
+    var isByWallClock = false
+}
+
+/// R15: a node keeps these until a better copy is complete. They change only under the coordinator's lock.
+final class KeptCopies: Sendable {
+    private let copies: Mutex<[Int: KeptCopy]>
+
+    init(_ copies: [Int: KeptCopy]) { self.copies = Mutex(copies) }
+
+    subscript(shard: Int) -> KeptCopy? { copies.withLock { $0[shard] } }
+
+    func set(_ copy: KeptCopy?, of shard: Int) { copies.withLock { $0[shard] = copy } }
+}
+
+extension ShardStream {
+    /// The mark that this replica's records have if it ends now.
+    var markAtEnd: CopyMark {
+        var next = role.isMember ? CopyMark(version: commit, isExact: true) : mark ?? CopyMark(version: .none)
+        guard let (entries, _) = entries(from: tail.start, maxBytes: .max) else { return next }
+        StreamEntry.forEach(in: entries) { entry in
+            entry.forEachRecord { record, _ in next.suspects[Array(record.key)] = entry.header.version }
+        }
+        return next
+    }
+}
+
+extension Node {
+    /// All stores that hold records of a shard, the kept one first. Use one only in `withStores`, and only while it is
+    /// not retired.
+    func stores(of shard: Int) -> [ShardStore] {
+        replication.withLock { _ in [kept[shard]?.store, withStream(shard) { $0.store }].compactMap(\.self) }
+    }
+
+    /// Whether the deadlines in one of a shard's stores are by the wall clock.
+    func isByWallClock(_ store: ShardStore, of shard: Int) -> Bool {
+        kept[shard].map { $0.store === store && $0.isByWallClock } ?? false
+    }
+
+    /// Erases a kept copy. `NodeHandler.maintain` frees its records in slices.
+    func eraseCopy(_ shard: Int) {
+        guard let copy = kept[shard] else { return }
+        kept.set(nil, of: shard)
+        reclamation.retire(copy.store)
+        log?.outdate(shard)
+    }
+}

@@ -1,0 +1,17 @@
+import KVDiskLog
+import KVNode
+
+/// A node sets copies aside in its data directory.
+struct AsideDirectories: AsideFolder {
+    let path: String
+    let disk: FileDisk
+
+    func names() throws(DiskError) -> [String] { try disk.names() }
+
+    func open(_ name: String) throws(DiskError) -> any Disk { try FileDisk(path: "\(path)/\(name)", creates: true) }
+
+    func rename(_ name: String, to newName: String) throws(DiskError) {
+        try disk.rename(name, to: newName)
+        try disk.flushNames()
+    }
+}

@@ -1,0 +1,47 @@
+import Foundation
+import Testing
+
+extension ProcessTests {
+    /// No failure destroys the last good copy. `CopyStoryTests` has the schedules; this has the real files, commands
+    /// and signals.
+    @Suite(.serialized)
+    struct CopyTests {
+        private func recoverWithoutDisks(_ cluster: Cluster) async throws -> String {
+            let words = ["recover", "--without-disks", "--yes", "--shardmap", cluster.mapPath]
+            let result = try await RunningProcess(words, environment: cluster.environment).finish()
+            return result.text + result.errors
+        }
+
+        @Test func aVolumeThatWasGivenUpIsSetAsideAndRestored() async throws {
+            let cluster = try Cluster(nodes: 2, shards: [[1]], keepsData: true)
+            try await cluster.waitReady()
+            #expect(try await cluster.shell(["set a 1"]) == ["OK"])
+            #expect(try await recoverWithoutDisks(cluster).contains("no node says that a shard waits"))
+            func stopFirst() async throws -> String {
+                cluster.server("n1").signal(SIGTERM)
+                return try await cluster.server("n1").finish().errors
+            }
+            #expect(try await stopFirst().contains("n1 is the LAST HOLDER of shard 1"))
+
+            let (files, path) = (FileManager.default, cluster.dataPath("n1"))
+            try files.moveItem(atPath: path, toPath: path + ".volume")
+            try cluster.start("n1")
+            try await eventually("the shard waits") { try await cluster.status().contains("recover --without-disks") }
+            #expect(try await recoverWithoutDisks(cluster).contains("begins EMPTY"))
+            try await eventually("n1 serves") { try await cluster.shell(["get a"]) == ["(nil)"] }
+            try cluster.writeMap([[2]])
+            try await eventually("n2 serves") { try await cluster.set("b", "2", "--node=n2").exitCode == 0 }
+            _ = try await stopFirst()
+            try await eventually("n2 serves") { try await cluster.shell(["get a"]) == ["(nil)"] }
+
+            try files.removeItem(atPath: path)
+            try files.moveItem(atPath: path + ".volume", toPath: path)
+            try cluster.start("n1")
+            try await eventually("n1 tells") { try await cluster.status().contains("n1 has set aside records") }
+            _ = try await stopFirst()
+            let restored = try await shardkv("restore", path, "--shardmap", cluster.mapPath)
+            #expect(restored.text.hasPrefix("1 record"), "\(restored)")
+            #expect(try await cluster.shell(["get a"]) == ["1"])
+        }
+    }
+}

@@ -1,0 +1,320 @@
+import KVCore
+import KVNode
+import KVSharding
+import KVWire
+import Simulation
+import Testing
+
+/// No failure destroys the last good copy, and the sick node goes.
+@Suite struct CopyStoryTests {
+    /// The node stands still until the others have gone on without it.
+    private func drop(_ name: String, _ story: Story) {
+        let rest = story.members.filter { $0 != name }
+        story.cluster.hang(name)
+        story.waitForMembers(rest)
+    }
+
+    private func settle(_ story: Story, sourceLocation: SourceLocation = #_sourceLocation) {
+        story.cluster.run(milliseconds: 100)
+        let isSettled = story.cluster.run(atMost: 20_000) { story.cluster.isSettled(story.map) }
+        #expect(isSettled, story.log, sourceLocation: sourceLocation)
+    }
+
+    private func problem(_ kind: Problem.Kind, on name: String, _ story: Story) -> Problem? {
+        story.cluster.processes[name]?.node.problems.first { $0.kind == kind }
+    }
+
+    // MARK: A replica that returns
+
+    /// R9
+    @Test(arguments: [false, true]) func aPausedReplicaCopiesOnlyWhatItLacks(hasDisks: Bool) throws {
+        let story = try Story(["n1", "n2", "n3"]) { $0.hasDisks = hasDisks }
+        let cluster = story.cluster
+        for number in 0..<100 { #expect(cluster.set("k\(number)", "old", on: "n1") == "done") }
+        drop("n3", story)
+        #expect(cluster.set("k1", "new", on: "n1") == "done" && cluster.delete("k2", on: "n1") == "done")
+        let before = cluster.copiedRecords
+        cluster.resume("n3")
+        settle(story)
+        #expect(cluster.copiedRecords - before == 2)
+        #expect(cluster.contents(of: 1, on: "n3") == cluster.contents(of: 1, on: "n1"))
+        #expect(cluster.view(of: 1)?.former == [])
+    }
+
+    /// R9: the primary has executed two writes that nobody else got.
+    @Test(arguments: [nil, Ablation.tailSuspects, .suspects])
+    func entriesThatWereNeverCommittedGo(without rule: Ablation?) throws {
+        let story = try Story(["n1", "n2"], without: rule) { ($0.hasDisks, $0.unaskedCheckpoints) = (true, []) }
+        let cluster = story.cluster
+        #expect(cluster.set("key", "old", on: "n1") == "done")
+        story.hold(.store, to: "n2")
+        story.ask(story.request("key", "never"), "n1")
+        story.ask(story.request("new", "never", client: 2), "n1")
+        cluster.run(milliseconds: 100)
+        drop("n1", story)
+        cluster.release()
+        cluster.resume("n1")
+        settle(story)
+        cluster.run(milliseconds: 500)
+        let expected = rule == .tailSuspects ? ["never", "never"] : ["old", "nothing"]
+        #expect(["key", "new"].map { cluster.get($0, on: "n1") } == expected, story.log)
+        story.restart(["n1", "n2"])
+        #expect(cluster.get("key", on: "n1") == (rule == nil ? "old" : "never"), story.log)
+        #expect(cluster.get("new", on: "n1") == expected[1], story.log)
+    }
+
+    /// R9
+    @Test(arguments: [nil, Ablation.markHorizon]) func aMarkBelowTheHorizonDoesNotCount(without rule: Ablation?) throws
+    {
+        let story = try Story(["n1", "n2"], without: rule)
+        #expect(story.cluster.set("key", "value", on: "n1") == "done")
+        drop("n2", story)
+        #expect(story.cluster.delete("key", on: "n1") == "done")
+        story.cluster.run(milliseconds: 100_000)
+        story.cluster.resume("n2")
+        settle(story)
+        story.cluster.run(milliseconds: 500)
+        #expect(story.peek("key", on: "n2") == (rule == nil ? "nothing" : "value"), story.log)
+    }
+
+    /// R9: the disks of the members lack a write that the paused replica has committed.
+    @Test(arguments: [nil, Ablation.markStream]) func aMarkOfAnEarlierStreamDoesNotCount(without rule: Ablation?) throws
+    {
+        let story = try Story(["n1", "n2"], without: rule) { ($0.hasDisks, $0.isDurableByDefault) = (true, false) }
+        let cluster = story.cluster
+        cluster.flushesUnasked = false
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+        cluster.run(milliseconds: 100)
+        drop("n2", story)
+        cluster.crash("n1")
+        cluster.flushesUnasked = true
+        cluster.start("n1")
+        cluster.run(milliseconds: 3000)
+        cluster.resume("n2")
+        settle(story)
+        cluster.run(milliseconds: 500)
+        #expect(story.peek("key", on: "n1") == "nothing", story.log)
+        #expect(story.peek("key", on: "n2") == (rule == nil ? "nothing" : "value"), story.log)
+    }
+
+    // MARK: Recoveries
+
+    /// R15: two replicas are dropped, and then the third machine is lost.
+    @Test(arguments: [nil, Ablation.keepCopy], [false, true])
+    func droppedReplicasKeepWhatTheyHad(without rule: Ablation?, hasDisks: Bool) throws {
+        let story = try Story(["n1", "n2", "n3"], without: rule) { $0.hasDisks = hasDisks }
+        let cluster = story.cluster
+        #expect(cluster.set("first", "value", on: "n1") == "done")
+        drop("n2", story)
+        #expect(cluster.set("second", "value", on: "n1") == "done")
+        drop("n3", story)
+        cluster.crash("n1", isDark: true)
+        for name in ["n2", "n3"] { cluster.resume(name) }
+        cluster.run(milliseconds: 5000)
+        let said = ["n2", "n3"].map { cluster.recover(1, without: "n1", on: $0) }
+        #expect(cluster.run(atMost: 10_000) { Set(story.members) == ["n2", "n3"] }, story.log)
+        for key in ["first", "second"] { #expect(cluster.get(key, on: "n2") == (rule == nil ? "value" : "nothing")) }
+        #expect(said[0].contains("from the copy of n3, which was complete until 5 s ago"))
+    }
+
+    /// R10: the only member has lost its memory, and a dropped replica still stands still.
+    @Test func aRecoveryWaitsForACopyInMemory() throws {
+        let story = try Story(["n1", "n2"])
+        #expect(story.cluster.set("key", "value", on: "n1") == "done")
+        drop("n2", story)
+        story.cluster.crash("n1")
+        story.cluster.start("n1")
+        story.cluster.run(milliseconds: 5000)
+        #expect(story.cluster.processes["n1"]?.node.status(now: .zero).shards.map(\.awaited) == [["n2"]])
+        story.cluster.resume("n2")
+        settle(story)
+        #expect(story.cluster.get("key", on: "n1") == "value")
+    }
+
+    /// R10: n3 left before the Delete, whose tombstone is gone.
+    @Test(arguments: [nil, Ablation.newestCopy]) func anOlderCopyUndoesNoDelete(without rule: Ablation?) throws {
+        let story = try Story(["n1", "n2", "n3"], without: rule)
+        let cluster = story.cluster
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+        drop("n3", story)
+        #expect(cluster.delete("key", on: "n1") == "done")
+        cluster.run(milliseconds: 100_000)
+        drop("n2", story)
+        cluster.crash("n1")
+        cluster.start("n1")
+        for name in ["n2", "n3"] { cluster.resume(name) }
+        settle(story)
+        #expect(cluster.get("key", on: "n1") == (rule == nil ? "nothing" : "value"), story.log)
+    }
+
+    /// R15: the map replaces a paused node, and the new node has not copied the shard when the last member is lost.
+    @Test func aCopyStaysUntilItsSuccessorIsComplete() throws {
+        let story = try Story(["n1", "n2"], others: ["n3"])
+        let cluster = story.cluster
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+        drop("n2", story)
+        cluster.network.holds = { ($0.request as? GetShardContentsRequest)?.copy?.part == .records }
+        let next = try makeMap([["n1", "n3"]])
+        cluster.publish(next)
+        cluster.resume("n2")
+        cluster.run(milliseconds: 2000)
+        cluster.crash("n1")
+        cluster.release()
+        cluster.start("n1")
+        #expect(cluster.run(atMost: 20_000) { cluster.isSettled(next) }, story.log)
+        #expect(cluster.get("key", on: "n3") == "value", story.log)
+        #expect(cluster.view(of: 1)?.former == [])
+    }
+
+    private func startWithoutVolumes(without rule: Ablation?) throws -> Story {
+        let story = try Story(["n1", "n2"], without: rule) { $0.hasDisks = true }
+        #expect(story.cluster.set("key", "value", on: "n1") == "done")
+        story.cluster.cutPower(["n1", "n2"])
+        for name in ["n1", "n2"] {
+            story.cluster.unmount(name)
+            story.cluster.start(name)
+        }
+        story.cluster.run(milliseconds: 5000)
+        return story
+    }
+
+    private func mountInTurn(_ story: Story) {
+        for name in ["n1", "n2"] {
+            story.cluster.crash(name)
+            story.cluster.mount(name)
+            story.cluster.start(name)
+            settle(story)
+        }
+    }
+
+    /// R10
+    @Test(arguments: [nil, Ablation.missingDisks]) func aShardWaitsForItsVolumes(without rule: Ablation?) throws {
+        let story = try startWithoutVolumes(without: rule)
+        #expect(problem(.disksMissing, on: "n1", story)?.nodes == (rule == nil ? ["n1", "n2"] : nil))
+        mountInTurn(story)
+        #expect(story.cluster.get("key", on: "n1") == (rule == nil ? "value" : "nothing"), story.log)
+    }
+
+    /// R16: the operator was wrong.
+    @Test(arguments: [nil, Ablation.setAside]) func aVolumeThatWasGivenUpIsSetAside(without rule: Ablation?) throws {
+        let story = try startWithoutVolumes(without: rule)
+        #expect(story.cluster.recover(1, without: "", on: "n1").contains("begins EMPTY"))
+        settle(story)
+        for _ in 1...2 { mountInTurn(story) }
+        #expect(story.cluster.get("key", on: "n1") == "nothing")
+        for name in ["n1", "n2"] {
+            #expect(try story.cluster.keysSetAside(on: name) == (rule == nil ? ["key"] : []), story.log)
+            #expect(problem(.copySetAside, on: name, story)?.shards == (rule == nil ? [1] : nil))
+        }
+        let count = story.cluster.reports.count { if case .setAside = $0.event { true } else { false } }
+        #expect(count == (rule == nil ? 2 : 0), "a later start sets nothing aside")
+    }
+
+    // MARK: The sick node goes
+
+    /// R17: the write that meets the fault succeeds too.
+    @Test(arguments: ["n1", "n2"], ["fails", "is full", "hangs"])
+    func aReplicaWhoseDiskFailsLeaves(sick: String, fault: String) throws {
+        let story = try Story(["n1", "n2", "n3"]) { $0.hasDisks = true }
+        let cluster = story.cluster
+        if fault == "hangs" {
+            cluster.hungDisks = [sick]
+        } else {
+            cluster.setDiskFaults(sick, failures: fault == "fails" ? 1 : 0, isFull: fault == "is full")
+        }
+        // A full disk has some room left in its files.
+        let value = String(repeating: "v", count: 20_000)
+        for number in 0..<3 { #expect(cluster.set("k\(number)", value, on: "n3") == "done", story.log) }
+        let views = cluster.viewCount
+        cluster.run(milliseconds: 5000)
+        #expect(story.members == ["n1", "n2", "n3"].filter { $0 != sick } && cluster.viewCount == views, story.log)
+        cluster.hungDisks = []
+        cluster.mendDisks()
+        settle(story)
+        // Its disk has the writes that it missed.
+        cluster.cutPower(["n1", "n2", "n3"])
+        for name in ["n1", "n2", "n3"] where name != sick { cluster.replaceDisk(name) }
+        story.restart(["n1", "n2", "n3"])
+        for number in 0..<3 { #expect(cluster.get("k\(number)", on: "n3") == value) }
+    }
+
+    /// R17
+    @Test func aFailedDiskThatStaysStopsDurableWrites() throws {
+        let story = try Story(["n1", "n2", "n3"], without: .failedDisk) { $0.hasDisks = true }
+        story.cluster.setDiskFaults("n2", failures: 1, isFull: false)
+        for _ in 1...3 { #expect(story.cluster.set("key", "value", on: "n3") != "done") }
+    }
+
+    /// R17
+    @Test func failedDisksLeaveTheMinimumOfMembers() throws {
+        let story = try Story(["n1", "n2", "n3"]) { $0.hasDisks = true }
+        for name in story.members { story.cluster.setDiskFaults(name, failures: 1, isFull: false) }
+        for _ in 1...3 { #expect(story.cluster.set("key", "value", on: "n1") != "done") }
+        #expect(story.members.count == 2, story.log)
+    }
+
+    /// R8: n1 loses n3 for a moment, and then n2 for longer. n2 and n3 hear each other, and n2 is slow to act.
+    @Test(arguments: [nil, Ablation.dispute]) func theNodeThatTheOthersHearStays(without rule: Ablation?) throws {
+        let story = try Story(["n1", "n2", "n3"], without: rule)
+        let cluster = story.cluster
+        cluster.run(milliseconds: 3000)
+        cluster.registry.cutOff = ["n2"]
+        cluster.network.refused = [Link("n1", "n3"), Link("n3", "n1")]
+        cluster.run(milliseconds: 300)
+        cluster.network.refused = [Link("n1", "n2"), Link("n2", "n1")]
+        cluster.run(milliseconds: 2000)
+        cluster.registry.cutOff = []
+        cluster.run(milliseconds: 1000)
+        #expect(story.members == (rule == nil ? ["n2", "n3"] : ["n1", "n3"]), story.log)
+    }
+
+    /// R8: all requests arrive, but n1 gets no answer. The third node is dead.
+    @Test(arguments: [nil, Ablation.deafness], [["n1", "n2"], ["n1", "n2", "n3"]])
+    func aNodeThatGetsNoAnswersGoes(without rule: Ablation?, nodes: [String]) throws {
+        let story = try Story(["n1", "n2"], others: Array(nodes.dropFirst(2)), without: rule)
+        story.cluster.crash("n3", isDark: true)
+        story.cluster.network.holds = { $0.isAnswer && $0.link == Link("n2", "n1") }
+        story.cluster.run(milliseconds: 6000)
+        #expect(story.members == (rule == nil ? ["n2"] : ["n1", "n2"]), story.log)
+    }
+
+    /// R8
+    @Test func oneLateStoreDropsNobody() throws {
+        let story = try Story(["n1", "n2"])
+        let views = story.cluster.viewCount
+        story.hold(.store)
+        let answer = story.ask(story.request("key", "value"), "n1")
+        story.cluster.run(milliseconds: 400)
+        story.cluster.network.holds = { _ in false }
+        story.cluster.run(milliseconds: 3000)
+        #expect(answer.response != nil && story.cluster.viewCount == views, story.log)
+    }
+
+    @Test(arguments: Sickness.Kind.allCases) func theHealthyNodesStayMembers(kind: Sickness.Kind) throws {
+        var scenario = try #require((1...).lazy.map { Scenario(seed: $0) }.first { $0.nodes.count == 3 })
+        scenario.makeSick(Sickness(kind, of: "n1"))
+        (scenario.load.clients, scenario.load.callersPerClient) = (1, 1)
+        let report = SimulatedHistory(scenario).run()
+        #expect(report.isGood, "\(report.failures) \(report.violations)")
+    }
+
+    // MARK: SIGTERM
+
+    @Test func theLastHolderWaitsOnlyForACopy() throws {
+        let story = try Story(["n1"], others: ["n2"])
+        let node = try #require(story.cluster.processes["n1"]?.node)
+        story.cluster.registry.cutOff = ["n2"]
+        story.cluster.publish(try makeMap([["n1", "n2"]]))
+        story.cluster.run(milliseconds: 100)
+        node.beginDraining()
+        #expect(story.cluster.run(atMost: 3000) { !node.isHandoverPending }, "n2 answers, but does not copy")
+        #expect(node.lastHeldShards == [1])
+        story.cluster.registry.cutOff = []
+        story.hold(.getShardContents)
+        story.cluster.publish(try makeMap([["n1", "n2"]]))
+        story.cluster.run(milliseconds: 3000)
+        #expect(node.isHandoverPending)
+        story.cluster.release()
+        #expect(story.cluster.run(atMost: 3000) { !node.isHandoverPending } && node.lastHeldShards.isEmpty, story.log)
+    }
+}
