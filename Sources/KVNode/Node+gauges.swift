@@ -13,6 +13,8 @@ package struct ReplicationGauges: Sendable, Hashable {
     package var underReplicatedShards = 0
     /// Shards that began empty because all that had them had lost their records.
     package var emptiedShards = 0
+    /// The keys and values that copies have brought since the start, in bytes.
+    package var copiedBytes = 0
     /// The other nodes of the shard map.
     package var peers: [String: Peer] = [:]
 
@@ -28,6 +30,7 @@ extension Node {
             guard replica.joined > 0, let view = replica.view else { return false }
             return map.members(of: replica.shard).contains { view.member($0) == nil }
         }
+        gauges.copiedBytes = copies.receivedBytes.load(ordering: .relaxed)
         gauges.emptiedShards = coordinator.lossCount
         for peer in coordinator.peers where map.nodes[peer.name] != nil {
             gauges.peers[peer.name] = .init(isUp: !peer.isReported, clockAheadMilliseconds: peer.clockAhead)

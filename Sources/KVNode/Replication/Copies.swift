@@ -16,6 +16,8 @@ final class Copies: Sendable {
     private static let balancingSlowdown = 4
 
     let pageBytes: Int
+    /// The keys and values that all copies have brought since the start, in bytes.
+    let receivedBytes = Atomic(0)
     private let turns = Mutex<(taken: Int, waiting: [(members: Int, body: @Sendable () -> Void)])>((0, []))
     private let pacer: Mutex<CopyPacer>
     /// The running copies, by shard.
@@ -32,6 +34,7 @@ final class Copies: Sendable {
 
     /// Adds a page to the progress of the shard's copy, if one runs.
     func count(keys: Int, bytes: Int, of shard: Int) {
+        receivedBytes.add(bytes, ordering: .relaxed)
         running.withLock { running in
             running[shard]?.keys += keys
             running[shard]?.bytes += bytes

@@ -20,7 +20,9 @@ extension ReplicationCoordinator {
     private mutating func isInView(_ name: String) -> Bool {
         if viewNodes.change != changeCount {
             let views = replicas.compactMap(\.view)
-            viewNodes = (changeCount, Set(views.flatMap { $0.replicas + $0.recovering }.map(\.node)))
+            viewNodes = (
+                changeCount, Set(views.flatMap { $0.replicas + $0.recovering + $0.former.map(\.replica) }.map(\.node))
+            )
         }
         return viewNodes.names.contains(name)
     }

@@ -9,8 +9,8 @@ struct MetricsText {
     private(set) var text = ""
 
     /// A gauge without labels.
-    mutating func add(_ name: String, _ help: String, _ value: Double) {
-        describe(name, help, .gauge)
+    mutating func add(_ name: String, _ help: String, _ value: Double, kind: Kind = .gauge) {
+        describe(name, help, kind)
         sample(name, value: value)
     }
 

@@ -130,6 +130,12 @@ extension NodeReading {
             "Shards that began empty under this process, because all their nodes had lost the records.",
             Double(replication.emptiedShards)
         )
+        text.add(
+            "shardkv_copy_received_bytes_total",
+            "Bytes of keys and values that copies have brought since the start.",
+            Double(replication.copiedBytes),
+            kind: .counter
+        )
         let peers = replication.peers.sorted { $0.key < $1.key }
         text.add(
             "shardkv_peer_up",
