@@ -12,8 +12,14 @@ struct ConformanceTests {
             let shards: [Int]
         }
 
+        struct TaggedKey: Decodable {
+            let key: HexBytes
+            let shards: [Int]
+        }
+
         let shardCounts: [Int]
         let keys: [Key]
+        let taggedKeys: [TaggedKey]
     }
 
     private struct MapVectors: Decodable {
@@ -25,6 +31,7 @@ struct ConformanceTests {
 
             let epoch: Decimal64<UInt64>?
             let numShards: Int
+            let hashTags: Bool
             let nodes: [String: Node]
             let shards: [String: [String]]
         }
@@ -61,6 +68,17 @@ struct ConformanceTests {
         }
     }
 
+    @Test func taggedKeys() throws {
+        let vectors: KeyVectors = try Vectors.load("keys.json")
+        #expect(vectors.taggedKeys.count > 20)
+        for count in vectors.shardCounts.enumerated() {
+            let map = try ShardMap(numShards: count.element, hashTags: true, nodes: [:], members: [:])
+            for vector in vectors.taggedKeys {
+                #expect(map.shard(ofKey: vector.key.bytes) == vector.shards[count.offset])
+            }
+        }
+    }
+
     @Test func validMaps() throws {
         let vectors: MapVectors = try Vectors.load("shardmaps.json")
         for vector in vectors.valid {
@@ -68,6 +86,7 @@ struct ConformanceTests {
             let map = try ShardMap(json: vector.content)
             let expected = try #require(vector.map, comment)
             #expect(map.epoch == expected.epoch?.value, comment)
+            #expect(map.hashTags == expected.hashTags, comment)
             #expect(map.numShards == expected.numShards, comment)
             #expect(map.nodes == expected.nodes.mapValues { NodeAddress(host: $0.address, port: $0.port) }, comment)
             for shard in map.shards {
