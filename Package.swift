@@ -164,6 +164,19 @@ let package = Package(
             path: "Benchmarks/Sources/client-benchmark",
             swiftSettings: settings
         ),
+        // Programs to copy: examples/README.md.
+        .executableTarget(
+            name: "example-rate-limiter",
+            dependencies: ["ShardKV"],
+            path: "examples/swift/RateLimiter",
+            swiftSettings: settings
+        ),
+        .executableTarget(
+            name: "example-idempotency",
+            dependencies: ["ShardKV"],
+            path: "examples/swift/Idempotency",
+            swiftSettings: settings
+        ),
 
         // Tests
         .target(name: "ConformanceVectors", path: "Tests/ConformanceVectors", swiftSettings: settings),

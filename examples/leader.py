@@ -28,7 +28,7 @@ def follow(client: Client) -> None:
         try:
             owner = next(changes).value
         except BeginAgainError:
-            owner = None
+            continue  # The watch reports the present owner next.
         if owner and owner != leader:  # Each renewal is a change too.
             say(f"the leader is {owner.decode().rpartition('/')[0]}")
         leader = owner

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from fakes import patient
-from servers import RealCluster, reserved_port
+from servers import BINARY, RealCluster, reserved_port
 
 from shardkv import Client, Do, If, ShardKVError
 
@@ -78,6 +78,15 @@ def play(session: str, real: RealCluster, folder: Path) -> None:
 def test_the_commands_print_what_the_page_says(title: str, real: RealCluster, tmp_path: Path) -> None:
     (session,) = blocks("console", SECTIONS[title])
     play(session, real, tmp_path)
+
+
+@pytest.mark.parametrize("title", [title for title, section in SECTIONS.items() if "swift run" in section])
+def test_the_swift_program_prints_the_same(title: str, real: RealCluster, tmp_path: Path) -> None:
+    (session,), (name,) = blocks("console", SECTIONS[title]), re.findall(r"`swift run (\S+)`", SECTIONS[title])
+    program = Path(str(BINARY)).with_name(name)
+    if not program.exists():
+        pytest.skip(f"{name} is not built beside SHARDKV_BINARY")
+    play(re.sub(r"python3 examples/\w+\.py", str(program), session), real, tmp_path)
 
 
 def test_the_code_of_the_page_is_that_of_the_programs() -> None:
