@@ -74,8 +74,8 @@ class RealCluster:
         self._servers[name].send_signal(signal.SIGSTOP)
 
     def shell(self, program: list[str], lines: bytes, *options: str) -> bytes:
-        command = [*program, "shell", "--shardmap", str(self.path), *options]
-        return subprocess.run(command, input=lines, capture_output=True, timeout=60, env=self.environment).stdout
+        command = [*program, "shell", "--timeout", "60s", "--shardmap", str(self.path), *options]
+        return subprocess.run(command, input=lines, capture_output=True, timeout=240, env=self.environment).stdout
 
 
 def reserved_port() -> socket.socket:

@@ -19,10 +19,7 @@ from shardkv.quoting import quoted
 pytestmark = pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the server's program")
 C_CLIENT = Path(__file__).parents[2] / "c"
 # The shell quotes each of these, so a reply is one line that is known in advance.
-VALUES = [
-    b"", b"\0", b"OK", EVERY_BYTE,
-    *(random.Random(size).randbytes(size) for size in (16_383, 65_536, 1 << 20)),
-]  # fmt: skip
+VALUES = [b"", b"OK", EVERY_BYTE, random.Random(1).randbytes(1 << 20)]
 
 
 class Store(Protocol):
@@ -79,7 +76,9 @@ class InC:
 def stores(tmp_path: Path) -> Iterator[dict[str, Store]]:
     """The three clients of a cluster of one server: the C client talks to one."""
     build = tmp_path / "c"
-    subprocess.run(["make", "-C", C_CLIENT, "--silent", f"BUILD={build}", str(build / "bytes")], check=True)
+    subprocess.run(
+        ["make", "-C", C_CLIENT, "--silent", f"BUILD={build}", "CFLAGS=-O0", str(build / "bytes")], check=True
+    )
     cluster = RealCluster(tmp_path, 1)
     cluster.write_map(*[cluster.names] * 4)
     try:

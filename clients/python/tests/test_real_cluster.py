@@ -174,7 +174,7 @@ def test_the_shells_of_both_languages_read_each_others_values(healthy: RealClust
 
 
 def test_a_pipe_learns_that_a_command_failed(healthy: RealCluster) -> None:
-    command = [*PYTHON, "shell", "--shardmap", str(healthy.path)]
+    command = [*PYTHON, "shell", "--timeout", "60s", "--shardmap", str(healthy.path)]
     for line, code in ((b"get a", 0), (b"what", 2), (b"set a b -1", 2)):
         assert subprocess.run(command, input=line, capture_output=True, timeout=60).returncode == code
 

@@ -77,7 +77,8 @@ def main() -> int:
     """The exit code: 1 if there is no client to be had, as with a faulty map, 2 if a command in a pipe failed."""
     arguments = _parser().parse_args()
     nodes = arguments.nodes.split(",") if arguments.nodes else []
-    cluster = None if nodes else arguments.url or arguments.shardmap or os.environ.get("SHARDKV_SHARDMAP") or None
+    named = os.environ.get("SHARDKV_URL") or os.environ.get("SHARDKV_SHARDMAP") or None
+    cluster = None if nodes else arguments.url or arguments.shardmap or named
     try:
         client = Client(cluster, nodes=nodes, options=_options(arguments))
     except (ShardKVError, ValueError, OSError) as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import math
 import os
 import secrets
@@ -22,6 +23,7 @@ from .retries import retry_wait
 from .sessions import Session, finish
 from .writes import RunningWrite, WriteRequest
 
+logger = logging.getLogger("shardkv")
 DEFAULT_TTL_SECONDS = 15.0
 LEAST_TTL_MS = 100
 FIRST_HOLD_SECONDS, LONGEST_HOLD_SECONDS = 1.0, 10.0
@@ -96,6 +98,8 @@ class _Tenure:
                 # The next request finds out what became of this one: the owner of a lock gets it again.
                 if not error.may_pass or monotonic() >= end:
                     raise
+                if not failures:
+                    logger.warning("the wait for the lock %r goes on: %s", self._key, error)
                 await self._sleep(retry_wait(None, failures))
                 failures += 1
                 continue

@@ -1,4 +1,4 @@
-"""`python -m shardkv shell`: commands in, a line each; a line out for each. The protocol of `shardkv shell`."""
+"""`python -m shardkv shell`: commands in, a line each; a line out for each. The basics of `shardkv shell`."""
 
 from __future__ import annotations
 
