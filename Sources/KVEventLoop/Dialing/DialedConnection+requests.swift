@@ -1,0 +1,102 @@
+internal import CLinux
+internal import Glibc
+internal import KVCore
+internal import KVSecurity
+internal import KVWire
+
+/// Encodes requests, and writes them to the socket.
+extension DialedConnection {
+    private static let maxRequests = 1 << 20
+
+    func send(_ request: any DialedRequest) {
+        loop.planTimeout(at: request.deadline)
+        guard isOpen else { return waiting.append(request) }
+        let now = Dialer.now
+        guard now < request.deadline else { return loop.fail(request, Self.notReached) }
+        let queuedBytes = output.count - sentBytes
+        guard queuedBytes <= loop.shared.options.maxQueuedBytes, !freeSlots.isEmpty || slots.count < Self.maxRequests
+        else {
+            let message = "\(queuedBytes) bytes wait to be sent, and \(pendingCount) requests for their answers"
+            return loop.fail(request, RPCError(.resourceExhausted, message, reason: .overloaded))
+        }
+        if freeSlots.isEmpty {
+            freeSlots.append(slots.count)
+            slots.append(Slot())
+        }
+        let start = output.count
+        let id = freeSlots.removeLast()
+        let payloadBytes = appendFrame(
+            request.method,
+            id: id,
+            timeoutMilliseconds: request.deadline.milliseconds(since: now)
+        ) {
+            request.moveMessage(to: output)
+        }
+        guard payloadBytes <= maxPayloadBytes else {
+            output.truncate(to: start)
+            freeSlots.append(id)
+            let message = "request too large: \(payloadBytes) bytes (limit \(maxPayloadBytes))"
+            return loop.fail(request, RPCError(.invalidArgument, message))
+        }
+        slots[id] = Slot(request: request, order: appendedCount)
+        if appendedCount == flushedCount { loop.planFlush(of: self) }
+        appendedCount += 1
+        pendingCount += 1
+        if silentSince == nil { silentSince = now }
+    }
+
+    /// - Returns: the size of the payload.
+    func appendFrame(_ method: Method, id: Int, timeoutMilliseconds: UInt64, payload: () -> Void) -> Int {
+        let start = output.count
+        _ = output.reserve(FrameHeader.byteCount)
+        output.commit(FrameHeader.byteCount)
+        payload()
+        let payloadBytes = output.count - start - FrameHeader.byteCount
+        FrameHeader(
+            type: .request,
+            code: method.rawValue,
+            requestID: UInt32(id),
+            auxiliary: UInt32(clamping: timeoutMilliseconds),
+            payloadLength: payloadBytes
+        ).write(to: output.base + start)
+        return payloadBytes
+    }
+
+    /// Writes the requests of this pass, unless the socket is known to be full.
+    func flush() {
+        flushedCount = appendedCount
+        if isOpen && interest == Epoll.readable { write() }
+    }
+
+    func write() {
+        let bytes = UnsafeRawBufferPointer(rebasing: output.bytes[sentBytes...])
+        let sent = tls?.send(bytes, by: loop.workspace.output, transmit) ?? transmit(bytes)
+        if sent < 0 && !ServerLoop.isTemporary(errno) { return end(Self.lost(errno)) }
+        // A full socket takes more only when the node has read some.
+        if sent > 0 && interest != Epoll.readable {
+            silentSince = Dialer.now
+            noteTransfer()
+        }
+        sentBytes += max(0, sent)
+        let rest = output.count - sentBytes
+        if rest == 0 {
+            output.clear()
+            sentBytes = 0
+        } else if sentBytes >= rest {
+            output.base.copyMemory(from: output.base + sentBytes, byteCount: rest)
+            output.truncate(to: rest)
+            sentBytes = 0
+        }
+        wait(for: rest == 0 ? Epoll.readable : Epoll.readable | Epoll.writable)
+    }
+
+    func transmit(_ bytes: UnsafeRawBufferPointer) -> Int {
+        linux_send(socket, bytes.baseAddress, bytes.count)
+    }
+
+    func wait(for events: UInt32) {
+        if events == interest { return }
+        interest = events
+        loop.mailbox.epoll.modify(socket, events: events, token: token)
+    }
+}

@@ -1,0 +1,60 @@
+internal import KVCore
+internal import KVWire
+
+/// Fails the requests, and the connection, that take too long.
+extension DialedConnection {
+    /// How often it reads at most before it judges a timeout.
+    private static let maxReadsBeforeTimeout = 256
+    /// How long a large message may take after its last visible progress: the system's buffers hold some MiB of it.
+    private static let transferMilliseconds: UInt64 = 5000
+    /// The precision of timeouts. Many timeouts then need few scans of the slots.
+    private static let timeoutGrainMilliseconds: UInt64 = 5
+
+    /// Fails the requests that have timed out. It reads first, because this process may have stalled, and not the peer.
+    func expire(now: LoopTime) {
+        guard nextDeadline <= now else { return loop.planTimeout(at: nextDeadline) }
+        if case .connecting = phase { finishConnecting() }
+        switch phase {
+        case .resolving, .connecting, .ended: break
+        case .greeting, .introducing, .open: _ = (0..<Self.maxReadsBeforeTimeout).allSatisfy { _ in read() }
+        }
+        if isEnded { return }
+        if !isOpen && connectDeadline <= now {
+            let timeout = loop.shared.options.connectTimeoutMilliseconds
+            return end(RPCError(.unavailable, "no HELLO from \(address) in \(timeout) ms"))
+        }
+        for request in waiting where request.deadline <= now { loop.fail(request, Self.notReached) }
+        waiting.removeAll { $0.deadline <= now }
+        let expired = takeRequests { max($0.deadline, transferEndsAt) <= now }
+        for (request, _) in expired {
+            loop.fail(request, RPCError(.deadlineExceeded, "no answer in time", reason: .indeterminate))
+        }
+        let silence = loop.shared.options.silenceMilliseconds
+        if !expired.isEmpty, let silentSince, silentSince + silence <= now {
+            return end(RPCError(.unavailable, "silent for \(silence) ms"))
+        }
+        if isRetired && pendingCount == 0 { return end(Self.closed) }
+        loop.planTimeout(at: max(nextDeadline, now + Self.timeoutGrainMilliseconds))
+    }
+
+    /// A large message is on its way, and all requests wait behind it. That is progress, not silence (R8).
+    func noteTransfer() { transferEndsAt = Dialer.now + Self.transferMilliseconds }
+
+    private var nextDeadline: LoopTime {
+        guard isOpen else { return waiting.reduce(connectDeadline) { min($0, $1.deadline) } }
+        return pendingCount == 0
+            ? .max : max(transferEndsAt, slots.reduce(.max) { min($0, $1.request?.deadline ?? .max) })
+    }
+
+    /// Takes requests out of their slots, in the order in which they were sent.
+    func takeRequests(where isTaken: (any DialedRequest) -> Bool) -> [(request: any DialedRequest, order: Int)] {
+        var taken: [(request: any DialedRequest, order: Int)] = []
+        for id in slots.indices {
+            guard let request = slots[id].request, isTaken(request) else { continue }
+            slots[id].request = nil
+            taken.append((request, slots[id].order))
+        }
+        pendingCount -= taken.count
+        return taken.sorted { $0.order < $1.order }
+    }
+}
