@@ -1,5 +1,5 @@
-/// Keeps a node that cannot be reached from being tried by every call: after the n-th failure in a row, for
-/// 20 ms · 2ⁿ⁻¹, at most 1 s. Times are in milliseconds of one clock.
+/// Delays the next attempt to connect to an unreachable node. The delay is 20 ms, and doubles with each failure in a
+/// row, up to 1 s. Times are in milliseconds of one clock.
 struct ConnectBackoff {
     static let firstMilliseconds: Int64 = 20
     static let lastMilliseconds: Int64 = 1000

@@ -4,7 +4,7 @@ package import KVWire
 
 /// How a client's connections behave.
 package struct ConnectionOptions: Sendable {
-    /// The longest from the first attempt to connect to the server's HELLO.
+    /// The longest time between the first attempt to connect and the server's HELLO.
     package var connectTimeoutMilliseconds: Int64 = 1000
     /// A connection on which nothing arrived for this long, while answers were due, is given up when a call times out.
     package var silenceMilliseconds: Int64 = 5000
@@ -15,7 +15,7 @@ package struct ConnectionOptions: Sendable {
     package var connectionsPerNode = 1
     /// Nil = connections are not encrypted.
     package var tls: TLSOptions?
-    /// What each connection shows first, for servers that want it.
+    /// The token that each connection sends first, for servers that require one.
     package var token: AccessToken?
     /// Decides by its HELLO whether a server is the one that was meant; an error ends the connection before any request
     /// leaves.
@@ -23,16 +23,16 @@ package struct ConnectionOptions: Sendable {
     package var welcome: @Sendable (_ node: String, Hello) throws(RPCError) -> Introduction? = { _, _ in nil }
     /// Called on an event loop for each accepted HELLO.
     package var onHello: @Sendable (_ node: String, Hello) -> Void = { _, _ in }
-    /// Called on an event loop after each batch of answers, with the load that the last one told (0…65535); the seam
-    /// for load-aware balancing.
+    /// Called on an event loop after each batch of answers, with the load in the last answer (0…65535). The balancer
+    /// uses it.
     package var onLoad: (@Sendable (_ node: String, UInt16) -> Void)?
 
     package init() {}
 }
 
-/// How a client meets servers that speak TLS.
+/// The client's settings for TLS.
 package struct TLSOptions: Sendable {
-    /// For which name a server's certificate must be.
+    /// The name that a server's certificate must have.
     package enum ServerName: Sendable, Hashable {
         /// The host name or IP address that is connected to.
         case address
@@ -58,7 +58,7 @@ package struct TLSOptions: Sendable {
     }
 }
 
-/// The first request on a connection, whose answer decides whether the connection is of use.
+/// The first request on a connection, whose answer decides whether the connection may be used.
 package struct Introduction: Sendable {
     package var request: IntroduceRequest
     /// Nil = the answer is right.

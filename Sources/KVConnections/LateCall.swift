@@ -19,7 +19,7 @@ final class LateCall: Sendable {
         self.number = number
     }
 
-    /// Call once.
+    /// Delivers the outcome, or keeps it for `follow`. Call it once.
     func end(_ outcome: NodeConnection.Outcome) {
         let completion = state.withLock { state in
             if case .followed(let completion) = state { return completion as Completion? }
@@ -29,7 +29,7 @@ final class LateCall: Sendable {
         if let completion { completion(outcome) }
     }
 
-    /// Call once, with what to call at the end: at once if it has come.
+    /// Calls `completion` when the call ends, or now if it has ended. Call it once.
     /// - Returns: what cancels the call.
     func follow(_ completion: @escaping Completion) -> @Sendable () -> Void {
         let outcome = state.withLock { state in

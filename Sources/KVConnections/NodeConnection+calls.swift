@@ -2,11 +2,11 @@ internal import KVWire
 internal import NIOCore
 internal import Synchronization
 
-/// How calls begin, on their callers' threads.
+/// Begins calls, on the threads of their callers.
 extension NodeConnection {
     /// Longer requests are written from the memory they were encoded to, without a copy.
     private static let largeBytes = 64 << 10
-    /// The bound on a request's size is above the exact size by less than this.
+    /// `maxEncodedBytes` of a request with one key exceeds its exact size by less than this.
     private static let boundSlackBytes = 1024
 
     /// Why a call ended before it began.
@@ -81,7 +81,7 @@ extension NodeConnection {
         }
     }
 
-    /// Sends a request once HELLO is in, without a task that waits.
+    /// Sends a request after the server's HELLO. No task waits for it.
     /// - Returns: what cancels the call.
     func start(
         _ request: some RequestMessage,
@@ -120,7 +120,7 @@ extension NodeConnection {
         if mustFlush { eventLoop.execute { self.flush() } }
     }
 
-    /// Returns `reply` once HELLO is in; at once if it is.
+    /// Waits for the server's HELLO, and then returns `reply`.
     func waitForHello(deadline: Int64) async -> Outcome {
         await suspend { waitForHello(deadline: deadline, .task($0)) }
     }
@@ -139,7 +139,7 @@ extension NodeConnection {
         }
     }
 
-    /// Lets `begin` begin a call for this task, and ends it if the task is cancelled.
+    /// Suspends this task for the call that `begin` starts. Cancelling the task ends the call.
     @inline(__always)
     private func suspend(_ begin: (UnsafeContinuation<Outcome, Never>) -> UInt32?) async -> Outcome {
         let ticket = CallTicket()
@@ -185,7 +185,7 @@ extension NodeConnection {
         }
     }
 
-    /// Lets `start` register a call under the lock, and sees to its flush and to the timer.
+    /// Runs `start` under the lock to register a call. Then schedules the flush and the timer.
     private func begin(
         _ completion: Completion,
         now: Int64,
@@ -246,7 +246,7 @@ extension NodeConnection {
     }
 }
 
-/// What waits to be written.
+/// Manages the bytes that wait to be written.
 extension NodeConnection.State {
     var hasOutput: Bool { output.readableBytes > 0 || !queue.isEmpty }
 
@@ -263,8 +263,8 @@ extension NodeConnection.State {
         appended += UInt64(count)
     }
 
-    /// A caller has given up a request that may have left. Nothing may be due any more, or nothing has come for long:
-    /// only the answer to a PING shows then that the server lives.
+    /// Notes that a caller has given up a request. If no other answer is due, or the server has long been silent, it
+    /// sends a PING to learn whether the server is alive.
     mutating func givenUp(now: Int64, pingAfterMilliseconds: Int64) {
         guard case .open = phase, pingedAt == nil else { return }
         guard calls.count == 0 || now - (silentSince ?? now) >= pingAfterMilliseconds else { return }

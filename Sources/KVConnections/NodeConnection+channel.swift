@@ -33,7 +33,7 @@ extension NodeConnection {
             }
     }
 
-    /// Ends the connection, and returns when its socket is closed. One that is being made closes as soon as it is.
+    /// Ends the connection, and returns when its socket is closed. A socket that is connecting closes afterwards.
     func close(_ error: RPCError) async {
         let channel = state.withLock { $0.channel }
         end(error)
@@ -77,7 +77,7 @@ extension NodeConnection {
         return (error as? IOError)?.errnoCode == ECONNREFUSED
     }
 
-    /// One line in a user's words.
+    /// Describes an error in one line for users.
     static func describe(_ error: any Error) -> String {
         switch error {
         case let error as NIOConnectionError:
@@ -93,7 +93,7 @@ extension NodeConnection {
     }
 }
 
-/// Bytes → frames, on the event loop.
+/// Cuts the received bytes into frames, on the event loop.
 private final class NodeConnectionHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -135,7 +135,7 @@ private final class NodeConnectionHandler: ChannelInboundHandler {
 extension ResponseReader.Frame {
     var isOK: Bool { header.code & 0xff == UInt16(StatusCode.ok.rawValue) }
 
-    /// What a frame that is not OK says.
+    /// The error of a frame whose status is not OK.
     var error: RPCError {
         payload.withUnsafeReadableBytes { RPCError(header: header, payload: $0) }
     }

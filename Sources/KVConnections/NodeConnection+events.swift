@@ -3,11 +3,10 @@ internal import KVWire
 internal import NIOCore
 internal import Synchronization
 
-/// What happens to a connection: flushes, answers, deadlines, its end. All but `cancel`, `retire` and `end` run on the
-/// event loop.
+/// Handles the flushes, answers, deadlines and end of a connection. All functions but `cancel`, `retire` and `end` run
+/// on the event loop.
 extension NodeConnection {
-    /// Deadlines are met to within this many milliseconds, so that many calls that end one after the other cost few
-    /// looks at the table.
+    /// The precision of deadlines, in milliseconds. Many timeouts then need few scans of the table.
     private static let timerGrainMilliseconds: Int64 = 5
     /// If a caller gives up after a silence of this length, a PING checks that the server is alive.
     private static let pingMilliseconds: Int64 = 1000
@@ -38,7 +37,7 @@ extension NodeConnection {
         channel.writeAndFlush(last, promise: promise)
     }
 
-    /// A call, and the index of its answer. No tuple, in which a closure is wrapped once more.
+    /// A call, and the index of its answer. A tuple would wrap the closure once more, which is slower.
     private struct Answered {
         let completion: Completion
         let index: Int
@@ -158,7 +157,7 @@ extension NodeConnection {
         drain(RPCError(.unavailable, "the node has left \(endpoint)", reason: .draining), drops: false)
     }
 
-    /// - Parameter drops: the server reads no more requests, so what has not left does not leave.
+    /// - Parameter drops: the server reads no more requests, so the unsent ones are dropped.
     private func drain(_ error: RPCError, drops: Bool) {
         let (unsent, hadHello, isDone) = state.withLock { state in
             let hadHello: Bool
@@ -184,7 +183,7 @@ extension NodeConnection {
         if case .draining = state.phase { state.calls.count == 0 } else { false }
     }
 
-    /// Closes the connection and fails its calls; the first of several errors counts.
+    /// Closes the connection, and fails its calls. Only the first error counts.
     func end(_ error: RPCError) {
         let (ended, flushed, channel, isUsable, hadHello) = state.withLock { state in
             var (isUsable, hadHello) = (true, true)
@@ -230,10 +229,10 @@ extension NodeConnection {
         if let call { call.completion(.failed(Self.cancelled(wasSent: call.isAppended))) }
     }
 
-    /// Sets the timer, in the place of one that was set.
+    /// Sets the timer, and cancels the previous one.
     private func setTimer(at moment: Int64) {
         let time = NIODeadline.uptimeNanoseconds(UInt64(moment) * 1_000_000)
-        // Nil = the event loop ends.
+        // This fails only if the event loop is shutting down.
         let timer = try? eventLoop.scheduleCallback(at: time, handler: self)
         let former = state.withLock { state in
             defer { state.timer = timer }

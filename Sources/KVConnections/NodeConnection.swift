@@ -4,15 +4,15 @@ internal import Synchronization
 
 /// One TCP connection to a node, shared by all callers.
 ///
-/// Callers encode straight into one buffer under the lock; the first to append schedules the write of all of it on the
-/// event loop. The event loop parses all that a read brought, then resumes all of its callers. No promise and no hop
-/// per call.
+/// Callers append their requests to one buffer under a lock. The first caller schedules one write of the whole buffer
+/// on the event loop. The event loop parses all answers of a read, and then resumes their callers. So a call needs no
+/// promise, and no task on the event loop.
 ///
 /// ```
 /// connecting ──HELLO──▶ open ──GOAWAY or `retire`──▶ draining ──last answer──▶ ended
 ///      └───────────────────┴──── failure, `end` ────────┴──────────────────────▶ ended
 /// ```
-/// Requests leave in `open` only, so that a node which says no HELLO has certainly executed none.
+/// Requests leave only in the phase `open`. So a node that has sent no HELLO has executed no request.
 final class NodeConnection: Sendable {
     /// The errors are boxed, so that the usual outcome is small.
     enum Outcome: Sendable {
@@ -22,17 +22,17 @@ final class NodeConnection: Sendable {
         indirect case unsent(RPCError)
         /// The request did not leave, because there is no HELLO yet: wait for it.
         case tooEarly
-        /// The caller waits no longer; the answer is still due.
+        /// The caller has stopped waiting, and the answer may still come.
         case late(LateCall)
     }
 
-    /// Is told a call's outcome once, on any thread, with no lock held.
+    /// Receives a call's outcome once, on any thread. No lock is held then.
     enum Completion: Sendable {
         /// The waiting task. The continuation is unchecked, which saves two objects. It is resumed only once, because
         /// the thread that ends a call first removes it from the table.
         case task(UnsafeContinuation<Outcome, Never>)
         case handler(@Sendable (Outcome) -> Void)
-        /// The task went on.
+        /// The task has continued without the answer.
         case late(LateCall)
 
         func callAsFunction(_ outcome: Outcome) {
@@ -48,9 +48,9 @@ final class NodeConnection: Sendable {
     struct Call {
         var completion: Completion
         let deadline: Int64
-        /// When its task goes on without the answer; `never` for most.
+        /// When its task continues without the answer. Most calls have `never`.
         var leavesAt: Int64
-        /// Where its request starts in all the bytes of this connection; `notAppended` for one that waits for HELLO.
+        /// The offset of its request in the connection's output. A call that waits for HELLO has `notAppended`.
         let position: UInt64
 
         static let notAppended = UInt64.max
@@ -66,10 +66,10 @@ final class NodeConnection: Sendable {
         case ended(RPCError)
     }
 
-    /// What the owner of the connection is told, once each.
+    /// The events that the connection reports to its owner. Each comes at most once.
     enum Notice {
         case reached(Hello)
-        /// No more calls are to be given to this connection.
+        /// The connection takes no more calls.
         case unusable(hadHello: Bool, RPCError)
         case ended
     }
@@ -78,23 +78,23 @@ final class NodeConnection: Sendable {
         var phase = Phase.connecting
         var channel: (any Channel)?
         var calls = SlotTable<Call>()
-        /// What waits to be written: `queue`, and behind it `output`, to which callers append.
+        /// The unwritten bytes are `queue`, and then `output`. Callers append to `output`.
         var queue: [ByteBuffer] = []
         var output = ByteBuffer()
-        /// An event-loop task that will write `output` and set the timer is on its way.
+        /// A flush will follow, which writes `output` and sets the timer.
         var isFlushScheduled = false
-        /// How many bytes were appended, handed to the channel, and taken by the socket, ever.
+        /// The total bytes that callers have appended, that the channel has received, and that the socket has taken.
         var appended: UInt64 = 0
         var flushed: UInt64 = 0
         var written: UInt64 = 0
-        /// When the timer is to fire; it is set by the next flush if `isTimerDue`.
+        /// When the timer must fire. If `isTimerDue` is true, the next flush sets it.
         var timerAt = Int64.max
         var isTimerDue = false
-        /// The one that was set last.
+        /// The timer that was set last.
         var timer: NIOScheduledCallback?
         /// Since when answers have been due and nothing has arrived; nil = none are due.
         var silentSince: Int64?
-        /// When a PING was sent, after which nothing has arrived.
+        /// When the last PING was sent; nil = something has arrived since.
         var pingedAt: Int64?
     }
 
@@ -119,17 +119,17 @@ final class NodeConnection: Sendable {
         self.notify = notify
     }
 
-    /// HELLO is in; calls are not too early from then on.
+    /// The server's HELLO has arrived, so requests may leave.
     var isOpen: Bool {
         state.withLock { if case .connecting = $0.phase { false } else { true } }
     }
 
-    /// Milliseconds of the clock that deadlines are of.
+    /// The time in milliseconds, on the clock of the deadlines.
     static var now: Int64 { Int64(NIODeadline.now().uptimeNanoseconds / 1_000_000) }
 }
 
 extension NodeConnection.Outcome {
-    /// What the end of a call on an open connection means to its caller.
+    /// Converts the outcome of a call on an open connection into its response or error.
     func result<Request: RequestMessage>(of type: Request.Type) -> Result<Request.Response, RPCError> {
         switch self {
         case .reply(let frame):

@@ -2,7 +2,8 @@ package import KVWire
 package import NIOCore
 internal import Synchronization
 
-/// The connections of one process to all nodes: made when first used, shared by all callers, replaced when lost.
+/// The connections of one process to all nodes. All callers share them. Each is made at its first use, and
+/// replaced when it is lost.
 ///
 /// A node that cannot be reached is not tried by every call: until its back-off is over, calls fail at once with what
 /// the last attempt met.
@@ -20,7 +21,7 @@ package final class NodeConnections: RequestSender {
         /// The addresses of nodes that are not among `endpoints`.
         var learned: [String: NodeEndpoint] = [:]
         var nodes: [String: Node] = [:]
-        /// All that have not ended, those that take no more calls included.
+        /// All connections that have not ended, also those that take no more calls.
         var alive: [ObjectIdentifier: NodeConnection] = [:]
         var isClosed = false
     }
@@ -126,7 +127,7 @@ package final class NodeConnections: RequestSender {
         for connection in paused { connection.resumeFlushes() }
     }
 
-    /// Returns once the node's HELLO is in.
+    /// Connects to a node, and returns when its HELLO has arrived.
     package func connect(to node: String, timeoutMilliseconds: UInt32) async throws(RPCError) {
         let deadline = NodeConnection.now + Int64(timeoutMilliseconds)
         switch await (try connection(to: node)).waitForHello(deadline: deadline) {
@@ -187,7 +188,7 @@ package final class NodeConnections: RequestSender {
             guard let index = state.nodes.index(forKey: name) else {
                 if state.isClosed { throw Self.closed }
                 guard let endpoint = state.endpoints[name] ?? state.learned[name] else {
-                    // The map may have changed since the caller looked: soon it will look again.
+                    // The caller may have routed by an older map. Its retry uses the new one.
                     throw RPCError(.unavailable, "the shard map has no node \(name)", retryAfterMilliseconds: 10)
                 }
                 var node = Node(

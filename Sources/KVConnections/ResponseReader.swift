@@ -8,7 +8,7 @@ struct ResponseReader {
     struct Frame {
         var header: FrameHeader
         var payload: ByteBuffer
-        /// The payload was left out.
+        /// The payload is above the limit, and was skipped.
         var isTooLarge = false
     }
 
@@ -20,7 +20,7 @@ struct ResponseReader {
         self.maxPayloadBytes = maxPayloadBytes
     }
 
-    /// Appends to `frames` all that `bytes` completes.
+    /// Appends each frame that `bytes` completes to `frames`.
     mutating func receive(_ bytes: ByteBuffer, _ frames: inout [Frame]) {
         var input = bytes
         if rest != nil {
@@ -58,7 +58,7 @@ struct ResponseReader {
         }
     }
 
-    /// Keeps an incomplete frame in memory of its own, with room for all of it.
+    /// Copies an incomplete frame into a buffer that has room for the whole frame.
     private mutating func keep(_ input: ByteBuffer, bytesNeeded: Int) {
         if input.readerIndex == 0 && input.capacity >= bytesNeeded {
             rest = input

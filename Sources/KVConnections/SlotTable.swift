@@ -5,7 +5,7 @@ struct SlotTable<Element: ~Copyable>: ~Copyable {
 
     private struct Slot: ~Copyable {
         var generation: UInt16
-        /// The next free slot's index, -1 = none; of a slot that is free.
+        /// In a free slot: the index of the next free slot, or -1.
         var nextFree: Int32
         var element: Element?
     }
@@ -26,7 +26,8 @@ struct SlotTable<Element: ~Copyable>: ~Copyable {
         slots.deallocate()
     }
 
-    /// Nil if `maxCount` elements are there.
+    /// Stores an element.
+    /// - Returns: its number; nil = the table has `maxCount` elements.
     mutating func insert(_ element: consuming Element) -> UInt32? {
         var index = Int(firstFree)
         if index >= 0 {
@@ -43,13 +44,13 @@ struct SlotTable<Element: ~Copyable>: ~Copyable {
         return number(of: index)
     }
 
-    /// Nil if the number's element is gone.
+    /// Removes and returns an element; nil = it was removed before.
     mutating func remove(_ number: UInt32) -> Element? {
         guard let index = index(of: number) else { return nil }
         return take(index)
     }
 
-    /// Removes the elements for which `predicate` holds, and hands each one over; others it may change in place.
+    /// Removes the elements for which `predicate` holds, and hands each one over. `predicate` may change the others.
     mutating func removeAll(
         where predicate: (_ number: UInt32, inout Element) -> Bool,
         _ body: (consuming Element) -> Void

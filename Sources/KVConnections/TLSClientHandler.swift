@@ -1,8 +1,7 @@
 package import KVSecurity
 package import NIOCore
 
-/// TLS between a connection's frames and its socket, with the OpenSSL that servers use: swift-nio-ssl would bring a
-/// second TLS library, and build it.
+/// Encrypts a connection with the OpenSSL that servers use. swift-nio-ssl would add a second TLS library to the build.
 package final class TLSClientHandler: ChannelDuplexHandler {
     package typealias InboundIn = ByteBuffer
     package typealias InboundOut = ByteBuffer
@@ -11,7 +10,7 @@ package final class TLSClientHandler: ChannelDuplexHandler {
 
     private var session: TLSSession
     private let output = CipherBuffer()
-    /// What was written before the server had proved who it is.
+    /// The writes that wait for the end of the handshake.
     private var waiting: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
     private var hasFailed = false
     /// Is called when the server has proved who it is.
@@ -90,7 +89,7 @@ package final class TLSClientHandler: ChannelDuplexHandler {
         }
     }
 
-    /// Sends what `body` has for the server, its reason to fail included.
+    /// Runs `body`, and sends the handshake messages or alerts that it has made.
     @discardableResult
     private func attempt(_ context: ChannelHandlerContext, _ body: () throws(TLSError) -> Void) -> Bool {
         var failure: TLSError?
