@@ -30,8 +30,8 @@ extension KeyValueStore {
     ///     try await database.save(report, fence: lock.token)
     /// }
     /// ```
-    /// Waiters get the lock in the order in which they came. If the lock is lost, the task of `body` is cancelled. While
-    /// the cluster is away, that happens a tenth of `ttl` before another caller can get the lock. The lock is not
+    /// Waiters get the lock in the order in which they came. If the lock is lost, the task of `body` is cancelled.
+    /// While the cluster is away, that happens a tenth of `ttl` before another caller can get the lock. The lock is not
     /// reentrant.
     /// - Parameters:
     ///   - key: the lock's key. Its value names the owner.
@@ -40,8 +40,8 @@ extension KeyValueStore {
     ///   - durability: what the lock needs of the disks; nil = as the store is configured.
     ///   - body: runs in a child task.
     /// - Returns: what `body` returns.
-    /// - Throws: DEADLINE_EXCEEDED if another owner kept the lock for the whole wait; ABORTED if the lock was lost before
-    ///   `body` ended; otherwise what `body` throws, or as `set`.
+    /// - Throws: DEADLINE_EXCEEDED if another owner kept the lock for the whole wait; ABORTED if the lock was lost
+    ///   before `body` ended; otherwise what `body` throws, or as `set`.
     public func withLock<Output: Sendable>(
         _ key: some ByteRepresentable,
         ttl: Duration = .seconds(10),
@@ -127,7 +127,11 @@ private struct LockHolder: Sendable {
                     ticket = place
                     guard let end, .now >= end else { continue }
                     let name = String(decoding: other.prefix(64), as: UTF8.self)
-                    throw ShardKVError(.deadlineExceeded, "the lock has another owner: \(name)")
+                    throw ShardKVError(
+                        .deadlineExceeded,
+                        name.isEmpty
+                            ? "an earlier waiter has the turn for the lock" : "the lock has another owner: \(name)"
+                    )
                 }
             }
         } catch {

@@ -91,8 +91,8 @@ extension KeyValueStore {
     /// ```
     /// An operation that its own condition or limit refuses does not stop the others. If one is an error, nothing is
     /// written.
-    /// - Throws: INVALID_ARGUMENT, which shows the tags, for keys of different shards; RESOURCE_EXHAUSTED if the results
-    ///   have more than 1 MiB of values; otherwise as the operations do alone.
+    /// - Throws: INVALID_ARGUMENT, which shows the tags, for keys of different shards; RESOURCE_EXHAUSTED if the
+    ///   results have more than 1 MiB of values; otherwise as the operations do alone.
     @discardableResult
     public func transact(
         if checks: [Transaction.Check] = [],

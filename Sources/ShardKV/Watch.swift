@@ -99,7 +99,8 @@ extension KeyValueStore {
     ///     if case .set(_, let entry) = event { apply(entry.value) }
     /// }
     /// ```
-    /// - Throws: INVALID_ARGUMENT for an empty key or the version 0; otherwise an error of a read, see ``ShardKVError``.
+    /// - Throws: INVALID_ARGUMENT for an empty key or the version 0; otherwise an error of a read, see
+    ///   ``ShardKVError``.
     public func watch(_ key: some ByteRepresentable, from start: Watch.Start = .now) async throws(ShardKVError) -> Watch
     {
         try await Watch(Watch.Position(key: key.bytes, isPrefix: false, start: start), in: self)

@@ -3,8 +3,8 @@ internal import Synchronization
 
 /// A store in the memory of this process: takes the place of a `ShardKVClient` in tests of programs that use one.
 ///
-/// Its time stands still until a test moves it. It fails when a test tells it to. The keys of a transaction need the same
-/// `{tag}`, as they do in a cluster. Only `withLock` follows the real clock: for its wait, and for its renewals.
+/// Its time stands still until a test moves it. It fails when a test tells it to. The keys of a transaction need the
+/// same `{tag}`, as they do in a cluster. Only `withLock` follows the real clock: for its wait, and for its renewals.
 /// ```swift
 /// let store = InMemoryStore()
 /// let sessions = Sessions(store: store)               // takes `any KeyValueStore`

@@ -59,17 +59,22 @@ import Testing
         #expect(store.count == 0 && held.withLock { $0?.isHeld } == false)
     }
 
-    @Test func aLostLockCancelsItsHolderAndStaysWithItsNewOwner() async throws {
-        for (ttl, sleep) in [(Duration.seconds(2), long), (long, .zero)] {
-            let outcome = await code {
-                try await store.withLock("lock", ttl: ttl) { _ in
-                    try await store.set("lock", "somebody")
-                    try await Task.sleep(for: sleep)
-                }
+    @Test func aRenewalFindsALostLockAndCancelsItsHolder() async throws {
+        let outcome = await code {
+            try await store.withLock("lock", ttl: .milliseconds(400)) { _ in
+                try await store.delete("lock")
+                try await Task.sleep(for: long)
             }
-            #expect(outcome == .aborted)
-            #expect(try await store.getAndDelete("lock") == "somebody".bytes)
         }
+        #expect(outcome == .aborted && store.count == 0)
+    }
+
+    @Test func aReleaseFindsALostLockAndLeavesItToItsNewOwner() async throws {
+        let outcome = await code {
+            try await store.withLock("lock", ttl: long) { _ in try await store.set("lock", "other") }
+        }
+        #expect(outcome == .aborted)
+        #expect(try await store.get("lock", as: String.self) == "other")
     }
 
     @Test func aHolderThatCannotRenewGivesUp() async throws {
