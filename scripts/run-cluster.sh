@@ -139,7 +139,7 @@ stop_servers() {
     done
 }
 
-# The ports that the shard map or the options name, that a socket of this machine has, or that a node has got.
+# The ports that the shard map or the options name, or that a socket of this machine has.
 taken=" $({
     { cat "$map" && echo "$*"; } | grep -oE '[0-9]+'
     cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | while read -r _ address _; do
@@ -147,12 +147,22 @@ taken=" $({
     done
 } | sort -u | tr '\n' ' ' || true)"
 
+# Fails if another run of this script has chosen the port already. The lock lasts until the cluster ends.
+claim() { # PORT
+    local lock folder=/tmp/shardkv-port-$1
+    (umask 022 && mkdir -p "$folder") 2>/dev/null && [ -r "$folder" ] || return 0
+    exec {lock}<"$folder"
+    flock --nonblock "$lock" && return
+    exec {lock}<&-
+    return 1
+}
+
 # Gives the next server OPTION with a free port from FIRST up, and sets `address`; not if the user gave that option.
 open_port() { # OPTION FIRST
     local port=$2
     address=
     [[ " ${options[*]} " != *" $1"[\ =]* ]] || return 0
-    while [[ $taken == *" $port "* ]]; do port=$((port + 1)); done
+    while [[ $taken == *" $port "* ]] || ! claim "$port"; do port=$((port + 1)); done
     taken+="$port "
     address=127.0.0.1:$port
     options+=("$1" "$address")

@@ -17,6 +17,7 @@ from browser import Browser
 
 ROOT = Path(__file__).resolve().parents[2]
 PICTURES = ROOT / ".build" / "page"
+LOG = PICTURES / "processes.log"
 BINARY = os.environ["SHARDKV_BINARY"]
 NAMES = [f"n{number}" for number in range(1, 6)]
 SHARD_COUNT = 20
@@ -54,7 +55,7 @@ class Cluster:
         self.publish()
         self.servers: dict[str, subprocess.Popen[bytes]] = {}
         for name in NAMES:
-            self.start(name)
+            self.start(name, "--copy-rate", "150KiB")
         self.run("status", "--wait-ready", "60")
 
     def publish(self) -> None:
@@ -63,19 +64,22 @@ class Cluster:
 
     def launch(self, *words: str) -> subprocess.Popen[bytes]:
         command = [BINARY, *words, "--shardmap", str(self._folder / "map.json")]
-        process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        with LOG.open("ab") as log:
+            process = subprocess.Popen(command, stdout=log, stderr=log)
         self._stack.callback(process.wait)
         self._stack.callback(process.kill)
         return process
 
-    def start(self, name: str) -> None:
+    def start(self, name: str, *more: str) -> None:
         options = ["--registry", str(self._folder / "registry"), "--admin-listen", f"127.0.0.1:{self._admin[name]}"]
-        options += ["--max-memory", "256MiB", "--copy-rate", "300KiB"]
+        options += ["--max-memory", "256MiB", *more]
         self.servers[name] = self.launch("server", "--node", name, *options)
 
     def run(self, *words: str, given: str = "", check: bool = True) -> str:
         command = [BINARY, *words, "--shardmap", str(self._folder / "map.json")]
-        return subprocess.run(command, input=given, capture_output=True, text=True, check=check).stdout
+        ended = subprocess.run(command, input=given, capture_output=True, text=True)
+        assert not check or ended.returncode == 0, f"{words}: {ended.stdout}{ended.stderr}\nsee {LOG}"
+        return ended.stdout
 
     def url(self, name: str) -> str:
         return f"http://127.0.0.1:{self._admin[name]}/"
@@ -84,7 +88,7 @@ class Cluster:
 def drive_real_cluster(browser: Browser, cluster: Cluster) -> None:
     cluster.run("shell", given="".join(f"set {SECRET_KEY}{index} {40_000 * 'v'}\n" for index in range(600)))
     cluster.launch("stress", "--duration", "10m", "--get-qps", "1200", "--set-qps", "150", "--no-check")
-    time.sleep(50 if "--save" in sys.argv else 15)
+    time.sleep(60 if "--save" in sys.argv else 15)
 
     browser.open(cluster.url("n1"))
     lines = browser.evaluate("[...document.querySelectorAll('.requests .line')].map(e => e.getAttribute('d'))")
@@ -114,8 +118,8 @@ def drive_real_cluster(browser: Browser, cluster: Cluster) -> None:
         cluster.map["shards"][shard] = [target if each == source else each for each in cluster.map["shards"][shard]]
     cluster.publish()
     browser.wait_for("#moves .move", "/s")
-    browser.photograph(PICTURES / "5-broken")
     note("The map gives shards of n4 to others", ", ".join(browser.texts("#moves .move > :nth-child(2)")))
+    browser.photograph(PICTURES / "5-broken")
 
     cluster.start("n4")
     browser.wait_for("#problems .good")
@@ -165,6 +169,7 @@ def save(browser_version: str) -> None:
 
 def main() -> None:
     PICTURES.mkdir(parents=True, exist_ok=True)
+    LOG.unlink(missing_ok=True)
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)))
         browser = Browser(folder / "chromium")

@@ -48,7 +48,7 @@ def broken(names: list[str], shard_count: int) -> dict[str, Any]:
     problem["remedy"] = f"start it, or replace it: shardkv shardmap replace {name} NEW --address HOST:PORT"
     registry = {"kind": "registry_fails", "severity": "critical", "nodes": names[:1], "shards": []}
     registry["summary"] = f"{names[0]}: the registry fails, so no shard can change its nodes: etcd does not answer"
-    registry["remedy"] = "check the registry, and the network to it"
+    registry["remedy"] = "repair the registry or the network to it, and stop no node meanwhile"
     status |= {"ready": False, "problems": [problem, registry]}
     status["nodes"][1] = {field: down[field] for field in ("node", "address", "zone")} | {"error": "no answer"}
     for shard in status["shards"]:

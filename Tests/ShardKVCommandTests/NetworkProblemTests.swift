@@ -1,3 +1,4 @@
+import Foundation
 import KVNode
 import KVWire
 import ShardKVServer
@@ -7,6 +8,14 @@ import Testing
 /// advises anything against a healthy node.
 @Suite struct NetworkProblemTests {
     private let waits = "shard 1: n1 waits for n2 and n3: check the network between them"
+
+    @Test func theManualListsAllKindsInTheirOrder() throws {
+        let manual = URL(filePath: #filePath).appending(path: "../../../docs/operations.md").standardized
+        let text = try String(contentsOf: manual, encoding: .utf8)
+        let table = text.split(separator: "\n", omittingEmptySubsequences: false).drop { $0 != "| kind | meaning |" }
+        let kinds = table.dropFirst(2).prefix { !$0.isEmpty }.map { String($0.split(separator: "`")[1]) }
+        #expect(kinds == Problem.Kind.allCases.map(\.rawValue))
+    }
 
     @Test func aNodeIsCutOff() throws {
         var cluster = try ObservedCluster(nodes: 3)

@@ -10,6 +10,8 @@ struct LoadHistory {
     private static let methods: Set = [
         "Get", "Set", "Delete", "ReplicateSet", "Increment", "Touch", "Transact", "Scan",
     ]
+    /// These count as requests, but their time is no latency.
+    private static let waitingMethods: Set = ["Lock", "Watch"]
 
     private var last: (at: MonotonicTime, total: RequestMeter.Total)
     private var samples: [(at: MonotonicTime, sample: LoadSample)] = []
@@ -21,6 +23,7 @@ struct LoadHistory {
         let elapsed = now.milliseconds(since: last.at)
         guard elapsed > 0 else { return }
         var sum = RequestMeter.Total(method: "")
+        for total in totals where Self.waitingMethods.contains(total.method) { sum.requests += total.requests }
         for total in totals where Self.methods.contains(total.method) {
             sum.requests += total.requests
             sum.buckets = zip(sum.buckets, total.buckets).map(+)

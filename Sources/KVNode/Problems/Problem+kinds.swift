@@ -110,7 +110,7 @@ extension Problem {
             about: .nodes,
             nodes: [node],
             "the registry fails, so no shard can change its nodes: \(reason)",
-            remedy: "check the registry, and the network to it"
+            remedy: "repair the registry or the network to it, and stop no node meanwhile"
         )
     }
 
@@ -408,7 +408,7 @@ extension Problem {
             .memoryFull,
             isFull ? .critical : .warning,
             nodes: [node],
-            "the memory of \(node) is \(percent) % full, and at 100 % it refuses Sets",
+            "the memory of \(node) is \(percent) % full, \(isFull ? "so" : "and at 100 %") it refuses Sets",
             remedy: "raise --max-memory, or add a node: shardkv shardmap add NEW --address HOST:PORT"
         )
     }

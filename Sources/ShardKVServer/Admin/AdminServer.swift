@@ -111,7 +111,8 @@ package final class AdminServer: Sendable {
     }
 
     private func reading(for path: String) -> Response {
-        let starting = Response(status: .serviceUnavailable, body: "the node is starting\n")
+        let waits = "the node is starting: it reads its disk, or waits for the registry or for the first shard map\n"
+        let starting = Response(status: .serviceUnavailable, body: waits)
         guard let source = source.withLock({ $0 }) else { return starting }
         switch path {
         case "/readyz":
