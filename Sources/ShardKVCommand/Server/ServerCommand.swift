@@ -22,10 +22,13 @@ struct ServerCommand: AsyncParsableCommand {
             node copies new shards from other nodes, and keeps old shards until their new nodes have them. SIGTERM or \
             SIGINT hands the shards over and ends the server. SIGHUP reloads certificates and tokens.
 
+            Without --registry and --shardmap it is a cluster of one node, at 127.0.0.1:9000.
+
             Each option can also be a variable: SHARDKV_SERVER_MAX_MEMORY=4GiB, SHARDKV_SERVER_INSECURE=true. The \
             command line wins.
 
             EXAMPLES
+              shardkv server
               shardkv server --registry etcd://10.0.0.1:2379 --zone a --insecure     # see shardkv init
               shardkv server --shardmap shardmaps/test-3-node.json --node n1
               shardkv server --shardmap map.json --node n1 --max-memory 4GiB --threads 4
@@ -152,7 +155,7 @@ struct ServerCommand: AsyncParsableCommand {
     var logLevel = Logger.Level.info
 
     func validate() throws {
-        if shardmap == nil, registry.location == nil {
+        if isSingleNode, node != NodeServer.Configuration.hostName || zone != nil {
             throw ValidationError("Give --registry to join a planned cluster, or --shardmap FILE")
         }
         if !(1...256).contains(threads) { throw ValidationError("--threads must be 1…256") }
@@ -181,7 +184,7 @@ struct ServerCommand: AsyncParsableCommand {
     func run() async throws {
         let log = LogQueue.standardError
         defer { log.flush() }
-        do { try await serve(log) } catch {
+        do { try await withCluster().serve(log) } catch {
             // The last line takes the way of all others, so a reader that hangs cannot keep the process alive.
             let failure = error as? CommandFailure ?? CommandFailure("\(error)")
             log.write(failure.line + "\n")

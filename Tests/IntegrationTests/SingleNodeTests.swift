@@ -1,0 +1,25 @@
+import Foundation
+import Testing
+
+extension ProcessTests {
+    /// `shardkv server` without a shard map and a registry. scripts/test-package.sh tries the default port.
+    @Suite(.serialized)
+    struct SingleNodeTests {
+        @Test(arguments: [false, true]) func itTakesAFirstWriteAndStartsAgain(keepsData: Bool) async throws {
+            let place = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let address = "127.0.0.1:\(place.port("n1"))"
+            let words = ["server", "--listen", address] + (keepsData ? ["--data-dir", place.dataPath("n1")] : [])
+            for isFirst in [true, false] {
+                let server = try RunningProcess(words, environment: place.environment)
+                let status = try await shardkv("status", "--nodes", address, "--wait-ready", "60")
+                try #require(status.exitCode == 0, "\(status) \(server.errors)")
+                let found = try await shardkv("get", "color", "--nodes", address)
+                #expect(found.text == (keepsData && !isFirst ? "green" : ""), "\(found)")
+                #expect(try await shardkv("set", "color", "green", "--nodes", address).exitCode == 0)
+                #expect(try await RunningProcess(words, environment: place.environment).finish().exitCode == 2)
+                server.signal(SIGTERM)
+                #expect(try await server.finish().exitCode == 0)
+            }
+        }
+    }
+}
