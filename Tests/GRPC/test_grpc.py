@@ -172,9 +172,25 @@ class ServiceTests(ClusterTest):
     def test_examples(self) -> None:
         target = self.cluster.targets["n2"]
         python = [sys.executable, str(EXAMPLES / "example.py"), target]
-        self.assertEqual(subprocess.run(python, check=True, capture_output=True).stdout, b"red\n")
+        self.assertEqual(subprocess.run(python, check=True, capture_output=True).stdout, b"red\napples eaten: 1\n")
+        page = (EXAMPLES / "../../docs/grpc.md").read_text()
+        for name in ("failover.py", "go/failover.go"):
+            self.assertIn((EXAMPLES / name).read_text(), page, f"docs/grpc.md must show {name} as it is")
         cpp = [STUBS + "/example", target]
         self.assertEqual(subprocess.run(cpp, check=True, capture_output=True).stdout, b"green\n")
+
+    def test_gzip(self) -> None:
+        store, gzip = self.stores["n1"], {"compression": grpc.Compression.Gzip, "timeout": 30}
+        values = {b"gzip %d" % number: b"%d" % number * 50_000 for number in range(20)}
+        for call in [store.Set.future(kv.SetRequest(key=key, value=value), **gzip) for key, value in values.items()]:
+            call.result()
+        for key, value in values.items():
+            self.assertEqual(store.Get(kv.GetRequest(key=key), **gzip).value, value)
+        bomb = kv.SetRequest(key=b"bomb", value=bytes(70 << 20))
+        error = self.assert_fails(grpc.StatusCode.RESOURCE_EXHAUSTED, store.Set, bomb, **gzip)
+        self.assertIn("after decompression", error.details())
+        other = kv.SetRequest(key=b"other", value=bytes(1000))
+        self.assert_fails(grpc.StatusCode.UNIMPLEMENTED, store.Set, other, compression=grpc.Compression.Deflate)
 
     def test_h2load(self) -> None:
         self.stores["n1"].Set(kv.SetRequest(key=b"k", value=b"v"), timeout=10)
