@@ -1,57 +1,65 @@
 #!/usr/bin/env bash
-# Builds a Debian package and a tarball of the program, its manual, shell completions and a systemd unit.
+# Builds all that a release has, and tries each part in a fresh root (scripts/test-package.sh).
 #
 #   scripts/package.sh [DIRECTORY]
 #
-# Writes shardkv_VERSION_ARCHITECTURE.deb and .tar.gz into DIRECTORY (.build/package), and tries the package out. The
-# version is the program's own.
+# Writes into DIRECTORY (.build/package), with the program's own version:
+#   shardkv_VERSION_ARCHITECTURE.tar.gz      the program with its libraries, for a Linux without Swift
+#   shardkv_VERSION_ARCHITECTURE.deb         the program, its manual, shell completions and a systemd unit
+#   shardkv_VERSION_ARCHITECTURE.image.tar   a container image, for docker load or podman load
+#   shardkv-VERSION-py3-none-any.whl         the Python client
+#   SHA256SUMS
 #
 # SHARDKV_BINARY=PROGRAM packages that program instead of building one.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
 source "$(dirname "$0")/requirements.sh"
 help_if_asked "$@"
+output=$(realpath -m "${1:-$(dirname "$0")/../.build/package}")
+program=${SHARDKV_BINARY:+$(realpath "$SHARDKV_BINARY")}
 cd "$(dirname "$0")/.."
-output=${1:-.build/package}
-install_missing dpkg-deb:dpkg ldd:libc-bin gzip:gzip
+install_missing dpkg-deb:dpkg ldd:libc-bin gzip:gzip patchelf:patchelf umoci:umoci python3:python3-venv
 
-if [ -n "${SHARDKV_BINARY:-}" ]; then
-    program=$SHARDKV_BINARY
-else
-    # Apart from other builds, whose results have another form.
-    build=(swift build --scratch-path .build/static -c release --product shardkv --static-swift-stdlib)
-    "${build[@]}" >&2
-    program=$("${build[@]}" --show-bin-path)/shardkv
+if [ -z "$program" ]; then
+    step "release build"
+    swift build -c release --product shardkv >&2
+    program=$(swift build -c release --product shardkv --show-bin-path)/shardkv
 fi
 version=$("$program" --version)
 version=${version#shardkv }
 architecture=$(dpkg --print-architecture)
 
-root=$(mktemp -d "${TMPDIR:-/tmp}/shardkv-package.XXXXXX")
-trap 'rm -rf "$root"' EXIT
-chmod 755 "$root"
+folder=$(mktemp -d "${TMPDIR:-/tmp}/shardkv-package.XXXXXX")
+trap 'rm -rf "$folder"' EXIT
+umask 022
+root=$folder/root
+mkdir -p "$output"
+name=shardkv_${version}_$architecture
 
+step "program, manual and completions"
 # The program looks for libraries beside itself. Those that no Debian package has, such as Swift's, go there.
 home=$root/usr/lib/shardkv
 install -D -s -m 755 "$program" "$home/shardkv"
+# shellcheck disable=SC2016
+patchelf --force-rpath --set-rpath '$ORIGIN' "$home/shardkv"
 mkdir -p "$root/usr/bin"
 ln -s ../lib/shardkv/shardkv "$root/usr/bin/shardkv"
-depends=()
+# Library → the Debian package that has it.
+declare -A packaged=()
 while read -r library; do
     # Debian's packages may name a library by its path before /lib became a link to /usr/lib.
     if owner=$(dpkg -S "$library" 2>/dev/null || dpkg -S "/usr$library" 2>/dev/null || dpkg -S "${library#/usr}" 2>/dev/null)
     then
-        [ "${owner%%:*}" = libc6 ] || depends+=("${owner%%:*}")
+        [ "${owner%%:*}" = libc6 ] || packaged[$library]=${owner%%:*}
     else
-        install -m 644 "$library" "$home/"
+        install -s -m 644 "$library" "$home/"
     fi
 done < <(ldd "$program" | sed -n 's/.* => \(\/[^ ]*\) .*/\1/p')
-[ ${#depends[@]} -gt 0 ] || fail "ldd names no library of $program"
-# The newest symbols of the C library that the program needs.
-glibc=$(grep -aoE 'GLIBC_2\.[0-9]+' "$program" | sort -Vu | tail -n 1)
-depends+=("libc6 (>= ${glibc#GLIBC_})" passwd)
+[ ${#packaged[@]} -gt 0 ] || fail "ldd names no library of $program"
+# The newest symbols of the C library that these files need.
+glibc() { grep -ahoE 'GLIBC_2\.[0-9]+' "$@" | sort -Vu | tail -n 1 | cut -d_ -f2; }
+depends=("${packaged[@]}" "libc6 (>= $(glibc "$home"/*))" passwd)
 
-echo "the manual and the completions" >&2
 scripts/manual.sh "$program" "$root/usr/share/man/man1"
 gzip -9n "$root"/usr/share/man/man1/*
 completion() { # SHELL FILE
@@ -69,10 +77,7 @@ install -m 755 scripts/{rolling-restart,make-certificates,requirements}.sh "$roo
 install -D -m 644 LICENSE "$root/usr/share/doc/shardkv/copyright"
 install -d -m 755 "$root/etc/shardkv"
 
-mkdir -p "$output"
-name=$output/shardkv_${version}_$architecture
-tar --owner=0 --group=0 -C "$root" -czf "$name.tar.gz" usr
-
+step "Debian package"
 install -D -m 755 -t "$root/DEBIAN" packaging/postinst packaging/prerm
 cat >"$root/DEBIAN/control" <<END
 Package: shardkv
@@ -86,8 +91,32 @@ Installed-Size: $(du -sk "$root/usr" | cut -f1)
 Description: sharded, replicated key-value store
  The server, the command line client and a systemd unit that runs one node.
 END
-dpkg-deb --root-owner-group --build "$root" "$name.deb" >&2
+dpkg-deb --root-owner-group -Zgzip --build "$root" "$output/$name.deb" >&2
 
-scripts/test-package.sh "$name.deb" >&2
-echo "$name.deb"
-echo "$name.tar.gz"
+step "tarball"
+# It needs only the C library from its host.
+for library in "${!packaged[@]}"; do
+    install -m 644 "$library" "$home/"
+    install -D -m 644 "/usr/share/doc/${packaged[$library]}/copyright" \
+        "$root/usr/share/doc/shardkv/libraries/${packaged[$library]}.copyright"
+done
+echo "Run bin/shardkv. It needs Linux with glibc $(glibc "$home"/*) or later. The documents are in share/doc/shardkv." \
+    >"$root/usr/README"
+mv "$root/usr" "$folder/shardkv-$version"
+tar --owner=0 --group=0 -C "$folder" -czf "$output/$name.tar.gz" "shardkv-$version"
+
+step "image"
+scripts/make-image.sh "$output/$name.tar.gz" "$output/$name.image.tar"
+
+step "wheel"
+# The build leaves files beside its sources.
+mkdir "$folder/python"
+cp -r clients/python/{pyproject.toml,README.md,src} LICENSE "$folder/python"
+python3 -m venv "$folder/environment"
+"$folder/environment/bin/pip" wheel --quiet --disable-pip-version-check --no-deps -w "$output" "$folder/python" >&2
+
+files=("$name".{tar.gz,deb,image.tar} "shardkv-$version-py3-none-any.whl")
+(cd "$output" && sha256sum "${files[@]}" >SHA256SUMS)
+step
+scripts/test-package.sh "$output" >&2
+printf '%s\n' "${files[@]/#/$output/}" "$output/SHA256SUMS"

@@ -1,52 +1,86 @@
 #!/usr/bin/env bash
-# Tries out a Debian package: unpacks it in a fresh root that has only the packages it depends on, starts a server
-# there, and checks that it answers. Also checks the systemd unit and that manual and completions are there.
+# Tries what scripts/package.sh has built, each part in a fresh root that has only what the part says it needs. A server
+# must start there and answer. Also checks the checksums, the systemd unit, the manual and the completions.
 #
-#   scripts/test-package.sh FILE.deb
+#   scripts/test-package.sh DIRECTORY
 #
-# To change the root of a process takes the rights of root.
+# To change the root of a process takes the rights of root. The servers run in a network of their own.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
 source "$(dirname "$0")/requirements.sh"
 help_if_asked "$@"
-[ -f "${1:-}" ] || fail "usage: scripts/test-package.sh FILE.deb"
-package=$(realpath "$1")
+[ -f "${1:-}/SHA256SUMS" ] || fail "usage: scripts/test-package.sh DIRECTORY, after scripts/package.sh DIRECTORY"
+release=$(realpath "$1")
+install_missing umoci:umoci ip:iproute2
+(cd "$release" && sha256sum --check --quiet SHA256SUMS)
+part() { echo "$release/$(grep -o "shardkv.*$1\$" "$release/SHA256SUMS")"; }
 
 folder=$(mktemp -d "${TMPDIR:-/tmp}/shardkv-test-package.XXXXXX")
-root=$folder/root
-server=
-finish() {
-    if [ -n "$server" ]; then
-        as_root kill "$server" 2>/dev/null || true
-        wait "$server" 2>/dev/null || true
-    fi
-    as_root rm -rf "$folder"
-}
-trap finish EXIT
-
-echo "downloading what the package depends on" >&2
-mkdir -p "$folder/archives/partial" "$root/etc/shardkv" "$root/tmp" "$root/proc"
-touch "$folder/nothing-installed"
+trap 'as_root rm -rf "$folder"' EXIT
 chmod 755 "$folder"
-as_root apt-get install -q -y --download-only --no-install-recommends -o Debug::NoLocking=1 \
-    -o Dir::State::status="$folder/nothing-installed" -o Dir::Cache::archives="$folder/archives" "$package" >"$folder/log" 2>&1 ||
-    fail "apt-get does not find what the package depends on: $(tail -n 3 "$folder/log")"
-for archive in "$folder"/archives/*.deb "$package"; do dpkg -x "$archive" "$root"; done
 
-# The mount ends with the process.
-# shellcheck disable=SC2016
-inside() {
-    as_root env -i PATH="$PATH" XDG_STATE_HOME=/tmp SHARDKV_SHARDMAP=/etc/shardkv/map.json unshare --mount \
-        sh -c 'mount -t proc proc "$0/proc"; exec chroot "$0" /usr/bin/shardkv "$@"' "$root" "$@"
+# fresh_root NAME PACKAGE… unpacks Debian packages, with all that they depend on, into a new root.
+fresh_root() {
+    local archives=$folder/archives-$1 archive
+    root=$folder/$1
+    shift
+    mkdir -p "$archives/partial" "$root"
+    touch "$folder/nothing-installed"
+    as_root apt-get install -q -y --download-only --no-install-recommends -o Debug::NoLocking=1 \
+        -o Dir::State::status="$folder/nothing-installed" -o Dir::Cache::archives="$archives" "$@" >"$folder/log" 2>&1 ||
+        fail "apt-get does not find what $* depends on: $(tail -n 3 "$folder/log")"
+    for archive in "$archives"/*.deb; do dpkg -x "$archive" "$root"; done
 }
-inside shardmap make --nodes 1 --shards 4 --replicas 1 --base-port $((20000 + RANDOM % 10000)) >"$folder/map.json"
-as_root cp "$folder/map.json" "$root/etc/shardkv/map.json"
-inside server --shardmap /etc/shardkv/map.json --node n1 --data-dir /tmp/data 2>"$folder/log" &
-server=$!
-inside status --wait-ready 60 >/dev/null || fail "the server does not start: $(cat "$folder/log")"
-inside set greeting hello >/dev/null
-[ "$(inside get greeting)" = hello ] || fail "the server does not answer a get"
 
+# try PROGRAM [COMMAND…] makes a first write in $root, and then runs the command there.
+try() {
+    as_root mkdir -p "$root/proc" "$root/dev" "$root/tmp"
+    # shellcheck disable=SC2016
+    with_own_network bash -ec '
+        root=$0 program=$1
+        shift
+        ip link set lo up
+        mount -t proc proc "$root/proc"
+        mount --rbind /dev "$root/dev"
+        inside=(env -i XDG_STATE_HOME=/tmp "$(command -v chroot)" "$root")
+        "${inside[@]}" "$program" server --data-dir /tmp/data &
+        trap "kill $!; wait $!" EXIT
+        "${inside[@]}" "$program" status --wait-ready 60 >/dev/null
+        "${inside[@]}" "$program" set greeting hello
+        [ "$("${inside[@]}" "$program" get greeting)" = hello ]
+        [ $# -eq 0 ] || "${inside[@]}" "$@"
+    ' "$root" "$@" >"$folder/log" 2>&1 || fail "$step_name does not work: $(cat "$folder/log")"
+}
+
+step "the tarball, with only the C library"
+fresh_root tarball libc6
+mkdir "$root/opt"
+tar -C "$root/opt" --strip-components=1 -xzf "$(part .tar.gz)"
+try /opt/bin/shardkv
+
+step "the wheel, with only Python and the tarball"
+fresh_root wheel python3
+cp -a "$folder/tarball/opt" "$root"
+python3 -m venv "$folder/environment"
+"$folder/environment/bin/pip" install --quiet --disable-pip-version-check --target "$root/client" \
+    --python-version "$(readlink "$root/usr/bin/python3" | tr -dc 0-9.)" --only-binary :all: "$(part .whl)"
+try /opt/bin/shardkv /usr/bin/python3 -c '
+import sys
+sys.path.insert(0, "/client")
+from shardkv import Client
+assert Client(nodes=["127.0.0.1:9000"]).get("greeting") == b"hello"'
+
+step "the image"
+mkdir "$folder/layout"
+tar -C "$folder/layout" -xf "$(part .image.tar)"
+as_root umoci unpack --image "$folder/layout:$(umoci list --layout "$folder/layout")" "$folder/bundle"
+root=$folder/bundle/rootfs
+try /opt/shardkv/bin/shardkv
+
+step "the Debian package"
+fresh_root debian "$(part .deb)"
+dpkg -x "$(part .deb)" "$root"
+try /usr/bin/shardkv
 for file in man/man1/shardkv.1.gz man/man1/shardkv-server.1.gz bash-completion/completions/shardkv \
     zsh/vendor-completions/_shardkv fish/vendor_completions.d/shardkv.fish; do
     [ -s "$root/usr/share/$file" ] || fail "the package lacks /usr/share/$file"
@@ -57,4 +91,5 @@ if command -v systemd-analyze >/dev/null; then
     sed "s|/usr/bin/shardkv|$root/usr/bin/shardkv|" "$root/usr/lib/systemd/system/shardkv@.service" >"$unit"
     systemd-analyze verify --man=no "$unit" || fail "systemd refuses the unit"
 fi
-echo "the package works: $package"
+step
+echo "all parts work: $release"

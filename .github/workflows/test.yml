@@ -1,0 +1,31 @@
+name: Test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    name: ${{ matrix.command }}
+    runs-on: ubuntu-24.04
+    container:
+      image: swift:6.3-bookworm
+      # The tests need a first process that collects ended processes.
+      options: --init
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [scripts/test.sh, scripts/test-slow.sh --short]
+    steps:
+      - uses: actions/checkout@v4
+      - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv python3-dev openssl procps
+      - run: ${{ matrix.command }}
