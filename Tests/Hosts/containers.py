@@ -1,0 +1,281 @@
+"""The image under runc, as the Compose file and the Helm chart describe it. scripts/test-containers.sh runs it.
+
+This program stands in for the Docker engine and the kubelet: it gives each container an address, names, volumes and
+limits. The machine's own etcd stands in for etcd's image.
+"""
+
+import argparse
+import base64
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+import urllib.request
+from pathlib import Path
+
+from hosts import OWN_ADDRESS, ROOT, Network, eventually, run, save_page
+
+CHART = ROOT / "packaging/helm/shardkv"
+ETCD = ROOT / ".build/tools/usr/bin/etcd"
+USER = 65532
+passed = []
+
+
+def report(part, what):
+    passed.append([part, what])
+    print(f"{part}: {what}", flush=True)
+
+
+def fetch(url):
+    return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=10).read().decode()
+
+
+class Engine:
+    def __init__(self, network, archive):
+        self.network = network
+        self.hosts = network.folder / "hosts"
+        self.hosts.write_text("127.0.0.1 localhost\n")
+        run("mount", "--bind", self.hosts, "/etc/hosts")
+        layout, self.bundle = network.folder / "layout", network.folder / "bundle"
+        layout.mkdir()
+        run("tar", "-C", layout, "-xf", archive)
+        self.image = json.loads((layout / "manifest.json").read_text())[0]["RepoTags"][0]
+        run("umoci", "unpack", "--image", f"{layout}:{self.image.split(':')[1]}", self.bundle)
+        self.runc = ["runc", "--root", network.folder / "runc"]
+        self.launches, self.processes = {}, {}
+
+    def add_host(self, name, *aliases):
+        with self.hosts.open("a") as file:
+            print(self.network.add_host(name), *aliases, name, file=file)
+
+    def volume(self, name):
+        path = self.network.folder / f"volume-{name}"
+        path.mkdir(exist_ok=True)
+        os.chown(path, USER, USER)
+        return path
+
+    def create(self, name, image, arguments, variables, mounts, memory=None):
+        """Starts a container at the host of its name. `mounts` are the sources by their targets."""
+        if "etcd" in image:
+            options = [word.replace("=/data", f"={mounts['/data']}") for word in arguments[1:]]
+            self.launches[name] = lambda: self.network.start(name, ETCD, *options, host=name)
+            return self.start(name)
+        assert image == self.image, f"{name} names {image}, and the image is {self.image}"
+        config = json.loads((self.bundle / "config.json").read_text())
+        process, linux = config["process"], config["linux"]
+        process.update(terminal=False, args=process["args"][:1] + (arguments or process["args"][1:]), capabilities={})
+        process["env"] += [f"{key}={value}" for key, value in variables.items()]
+        process.pop("rlimits", None)
+        config.update(hostname=name, root={"path": str(self.bundle / "rootfs"), "readonly": True})
+        config["mounts"] = [mount for mount in config["mounts"] if mount["destination"] not in mounts] + [
+            {"destination": target, "type": "bind", "source": str(source), "options": ["bind"]}
+            for target, source in {**mounts, "/etc/hosts": self.hosts}.items()
+        ]
+        next(space for space in linux["namespaces"] if space["type"] == "network")["path"] = f"/run/netns/{name}"
+        linux["resources"] = {"memory": {"limit": memory}} if memory else {}
+        bundle = self.network.folder / f"bundle-{name}"
+        bundle.mkdir()
+        (bundle / "config.json").write_text(json.dumps(config))
+        self.launches[name] = lambda: self.network.start(name, *self.runc, "run", "--bundle", bundle, self._id(name))
+        self.start(name)
+
+    def start(self, name):
+        self.processes[name] = self.launches[name]()
+        self.network.callback(subprocess.run, [*self.runc, "delete", "--force", self._id(name)], capture_output=True)
+
+    def finish(self, name):
+        """Waits for a job, and starts it again after a failure."""
+
+        def has_succeeded():
+            if self.processes[name].poll():
+                self.start(name)
+            return self.processes[name].poll() == 0
+
+        eventually(f"{name} succeeds", has_succeeded)
+
+    def stop(self, *names, by="TERM"):
+        """Returns the exit codes."""
+        for name in names:
+            run(*self.runc, "kill", self._id(name), by)
+        return [self.processes[name].wait(60) for name in names]
+
+    def execute(self, name, *words):
+        return run(*self.runc, "exec", self._id(name), "shardkv", *words).strip()
+
+    def _id(self, name):
+        return f"{self.network.folder.name}-{name}"
+
+
+def try_cluster(part, engine, nodes, client, memory, ready_path):
+    def shardkv(*words):
+        return engine.execute(nodes[0], *words, *client)
+
+    def admin(node, path):
+        return fetch(f"http://{engine.network.addresses[node]}:9100{path}")
+
+    def wait_ready():
+        for node in nodes:
+            eventually(f"{node} is ready", lambda node=node: admin(node, ready_path), seconds=300)
+        shardkv("status", "--wait-ready=120")
+
+    wait_ready()
+    shardkv("set", "color", "green", "--timeout=30s")
+    report(part, "three nodes form a cluster without a map file, as a user other than root, on a read-only root")
+    limits = re.findall(r"\nshardkv_(?:connection_)?memory_limit_bytes (\S+)", admin(nodes[0], "/metrics"))
+    assert sum(map(float, limits)) == memory * 3 / 4, limits
+    report(part, f"a node takes three quarters of its container's {memory >> 20} MiB")
+    engine.stop(nodes[1], by="KILL")
+    shardkv("set", "color", "blue", "--timeout=30s")
+    engine.start(nodes[1])
+    wait_ready()
+    report(part, "writes go on while a node is killed, and it becomes ready again")
+    assert engine.stop(*nodes) == [0, 0, 0]
+    for node in nodes:
+        engine.start(node)
+    wait_ready()
+    assert shardkv("get", "color") == "blue"
+    report(part, "SIGTERM ends all nodes with code 0, and they start again with their data")
+    engine.stop(*nodes, by="KILL")
+
+
+def try_dockerfile(engine):
+    text = (ROOT / "packaging/container/Dockerfile").read_text()
+    process = json.loads((engine.bundle / "config.json").read_text())["process"]
+    assert sum(map(json.loads, re.findall(r"^(?:ENTRYPOINT|CMD) (.*)", text, re.MULTILINE)), []) == process["args"]
+    assert set(re.findall(r"^ENV ((?!PATH).*)", text, re.MULTILINE)) <= set(process["env"])
+    assert f"USER {process['user']['uid']}:" in text and f"VERSION={engine.image.split(':')[1]}\n" in text
+    report("Dockerfile", "it names the same command, user, variables and version as the image")
+
+
+def try_alone(engine):
+    engine.add_host("alone")
+    arguments = re.search(r"docker run .* (server .*)", (ROOT / "docs/containers.md").read_text())[1].split()
+    engine.create("alone", engine.image, arguments, {}, {"/data": engine.volume("alone")})
+    eventually("a first write", lambda: engine.execute("alone", "set", "color", "red") is not None)
+    assert engine.execute("alone", "get", "color") == "red" and engine.stop("alone") == [0]
+    report("image", "the command of the page runs one node, which `shardkv set` and `get` find")
+
+
+def try_compose(engine):
+    file = ROOT / "packaging/container/compose.yaml"
+    services = json.loads(run("docker-compose", "--file", file, "config", "--format=json"))["services"]
+    report("Compose", "`docker-compose config` accepts the file")
+    for name in services:
+        engine.add_host(name)
+    for name, service in services.items():
+        mounts = {volume["target"]: engine.volume(volume["source"]) for volume in service.get("volumes", [])}
+        memory = int(service.get("mem_limit", 0))
+        engine.create(name, service["image"], service.get("command"), service.get("environment", {}), mounts, memory)
+    engine.finish("init")
+    try_cluster("Compose", engine, ["n1", "n2", "n3"], ["--nodes=n1:9000"], int(services["n1"]["mem_limit"]), "/readyz")
+
+
+def start_kubernetes(network):
+    """An API server and the controllers that make pods."""
+    folder = network.folder
+    run("openssl", "genrsa", "-out", folder / "accounts.key")
+    (folder / "users").write_text("secret,admin,admin,system:masters\n")
+    network.start(
+        "kube-apiserver",
+        "kube-apiserver",
+        f"--etcd-servers=http://{network.start_etcd('kubernetes')}",
+        f"--advertise-address={OWN_ADDRESS}",
+        f"--cert-dir={folder / 'kubernetes-certificates'}",
+        f"--token-auth-file={folder / 'users'}",
+        f"--service-account-key-file={folder / 'accounts.key'}",
+        f"--service-account-signing-key-file={folder / 'accounts.key'}",
+        "--service-account-issuer=test",
+        "--service-cluster-ip-range=10.78.0.0/24",
+    )
+    os.environ.update(KUBECONFIG=str(folder / "kubeconfig"), KUBECACHEDIR=str(folder / "cache"), NO_PROXY="*")
+    for words in (
+        "set-cluster test --server=https://127.0.0.1:6443 --insecure-skip-tls-verify",
+        "set-credentials test --token=secret",
+        "set-context test --cluster=test --user=test --namespace=store",
+        "use-context test",
+    ):
+        run("kubectl", "config", *words.split())
+    eventually("the API server", lambda: run("kubectl", "get", "--raw=/readyz"), seconds=300)
+    options = ["--controllers=statefulset,job,serviceaccount", "--leader-elect=false", "--secure-port=0"]
+    network.start("kube-controller-manager", "kube-controller-manager", f"--kubeconfig={folder}/kubeconfig", *options)
+    run("kubectl", "create", "namespace", "store")
+    run("kubectl", "label", "namespace", "store", "pod-security.kubernetes.io/enforce=restricted")
+
+
+def run_pod(engine, pod):
+    name, spec = pod["metadata"]["name"], pod["spec"]
+    (container,) = spec["containers"]
+    fields = {"metadata.name": name, "spec.nodeName": f"host-of-{name}"}
+    variables = {each["name"]: fields[each["valueFrom"]["fieldRef"]["fieldPath"]] for each in container.get("env", [])}
+    arguments = [re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], word) for word in container["args"]]
+    sources = {}
+    for volume in spec.get("volumes", []):
+        sources[volume["name"]] = engine.volume(f"{name}-{volume['name']}")
+        if "secret" in volume:
+            secret = json.loads(run("kubectl", "get", "secret", volume["secret"]["secretName"], "-o=json"))
+            for file, text in secret["data"].items():
+                path = sources[volume["name"]] / file
+                path.write_bytes(base64.b64decode(text))
+                os.chown(path, 0, spec["securityContext"]["fsGroup"])
+                path.chmod(volume["secret"]["defaultMode"])
+    mounts = {mount["mountPath"]: sources[mount["name"]] for mount in container.get("volumeMounts", [])}
+    memory = container["resources"].get("limits", {}).get("memory")
+    engine.create(name, container["image"], arguments, variables, mounts, memory and int(memory[:-2]) << 30)
+
+
+def try_chart(engine):
+    folder = engine.network.folder
+    start_kubernetes(engine.network)
+    nodes = [f"kv-{number}" for number in range(3)]
+    certificates = folder / "certificates"
+    run(ROOT / "scripts/make-certificates.sh", certificates, *(f"{n}@{n}.kv.store.svc.cluster.local" for n in nodes))
+    program = engine.bundle / "rootfs/opt/shardkv/lib/shardkv/shardkv"
+    token = run(program, "token", "admin", "--allow=read,write,administer", f"--file={certificates}/tokens").strip()
+    files = ["ca.pem", "tokens", *(f"{node}.{kind}" for node in nodes for kind in ("pem", "key"))]
+    run("kubectl", "create", "secret", "generic", "kv-tls", *(f"--from-file={certificates / file}" for file in files))
+    run("helm", "lint", "--strict", CHART, "--set=insecure=true")
+    run("helm", "install", "own", CHART, "--dry-run=server", "--set=insecure=true,registry=etcd://etcd:2379")
+    run("helm", "install", "kv", CHART, "--set=tlsSecret=kv-tls,shards=16")
+
+    def all_pods():
+        pods = json.loads(run("kubectl", "get", "pods", "-o=json"))["items"]
+        return len(pods) == 7 and {pod["metadata"]["name"]: pod for pod in pods}
+
+    pods = eventually("the controllers make seven pods", all_pods)
+    version = json.loads(run("kubectl", "get", "--raw=/version"))["gitVersion"]
+    report("Helm", f"Kubernetes {version} installs the chart with TLS, and admits its seven pods as `restricted`")
+    for name, pod in pods.items():
+        engine.add_host(name, f"{name}.{pod['spec'].get('subdomain', 'job')}.store.svc.cluster.local")
+    for pod in pods.values():
+        run_pod(engine, pod)
+    engine.finish(next(name for name in pods if "init" in name))
+    (engine.volume("kv-0-data") / "token").write_text(token)
+    client = ["--nodes=kv-0.kv.store.svc.cluster.local:9000", "--tls-ca=/tls/ca.pem", "--token-file=/data/token"]
+    probe = pods["kv-0"]["spec"]["containers"][0]["readinessProbe"]["httpGet"]["path"]
+    try_cluster("Helm", engine, nodes, client, 2 << 30, probe)
+    run("helm", "upgrade", "kv", CHART, "--reuse-values", "--set=nodes=4")
+    eventually("a fourth pod", lambda: run("kubectl", "get", "pod", "kv-3"))
+    report("Helm", "an upgrade to four nodes makes a fourth pod")
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("image", type=Path)
+    parser.add_argument("--save", action="store_true")
+    arguments = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    began = time.monotonic()
+    with Network() as network:
+        engine = Engine(network, arguments.image)
+        for step in (try_dockerfile, try_alone, try_compose, try_chart):
+            step(engine)
+    if arguments.save:
+        text = f"""`scripts/test-containers.sh --save` ran these steps in {time.monotonic() - began:.0f} s, and wrote
+            this page. The image's archive has {arguments.image.stat().st_size / 1e6:.0f} MB.
+            [Containers](../containers.md#what-was-run) says what the test leaves out."""
+        save_page("containers.md", "The image under runc", text, ["part", "what held"], passed)
+
+
+main()

@@ -1,0 +1,15 @@
+# An image on a Debian base, from the tarball of scripts/package.sh:
+#   docker build -f packaging/container/Dockerfile -t shardkv:0.1.0 .build/package
+# scripts/make-image.sh builds a smaller one with the same settings, without Docker.
+FROM debian:bookworm-slim
+ARG VERSION=0.1.0
+ADD shardkv_${VERSION}_*.tar.gz /opt/
+RUN mv /opt/shardkv-${VERSION} /opt/shardkv && install -d -o 65532 -g 65532 /data
+ENV PATH=/opt/shardkv/bin:/usr/bin:/bin
+ENV XDG_STATE_HOME=/data/state
+ENV SHARDKV_SERVER_DATA_DIR=/data/records
+USER 65532:65532
+VOLUME /data
+EXPOSE 9000
+ENTRYPOINT ["/opt/shardkv/bin/shardkv"]
+CMD ["server"]

@@ -1,0 +1,55 @@
+# Three nodes and one etcd on one machine, without TLS: for development. See docs/containers.md.
+name: shardkv
+
+x-node: &node
+  image: shardkv:0.1.0
+  environment:
+    SHARDKV_SERVER_REGISTRY: etcd://etcd:2379
+    SHARDKV_SERVER_INSECURE: "true"
+    SHARDKV_SERVER_ADMIN_LISTEN: 0.0.0.0:9100
+    SHARDKV_SERVER_GRPC_LISTEN: 0.0.0.0:9101
+  # A node takes three quarters of it as its --max-memory.
+  mem_limit: 512m
+  read_only: true
+  # Above the drain's time.
+  stop_grace_period: 30s
+  restart: unless-stopped
+  depends_on: [etcd]
+
+services:
+  etcd:
+    image: quay.io/coreos/etcd:v3.5.21
+    command:
+      - etcd
+      - --data-dir=/data
+      - --listen-client-urls=http://0.0.0.0:2379
+      - --advertise-client-urls=http://etcd:2379
+      - --auto-compaction-retention=1h
+    volumes: ["etcd:/data"]
+    restart: unless-stopped
+  init:
+    image: shardkv:0.1.0
+    command: [init, "--registry=etcd://etcd:2379", --nodes=3]
+    restart: on-failure
+    depends_on: [etcd]
+  n1:
+    <<: *node
+    hostname: n1
+    volumes: ["n1:/data"]
+    ports: ["127.0.0.1:9100:9100", "127.0.0.1:9101:9101"]
+  n2:
+    <<: *node
+    hostname: n2
+    volumes: ["n2:/data"]
+    ports: ["127.0.0.1:9102:9101"]
+  n3:
+    <<: *node
+    hostname: n3
+    volumes: ["n3:/data"]
+    ports: ["127.0.0.1:9103:9101"]
+
+volumes:
+  etcd:
+  n1:
+  n2:
+  n3:

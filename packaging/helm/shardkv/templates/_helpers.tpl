@@ -1,0 +1,54 @@
+{{/* The labels of a part's pods. Takes the root and the part's name. */}}
+{{- define "shardkv.labels" -}}
+{app.kubernetes.io/name: shardkv, app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}, app.kubernetes.io/component: {{ last . }}}
+{{- end }}
+
+{{- define "shardkv.domain" -}}
+{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* The host name of an etcd member. Takes the root and the member's number. */}}
+{{- define "shardkv.etcdHost" -}}
+{{- $name := printf "%s-etcd" (first .).Release.Name -}}
+{{ $name }}-{{ last . }}.{{ $name }}.{{ include "shardkv.domain" (first .) }}
+{{- end }}
+
+{{- define "shardkv.registry" -}}
+{{- if .Values.registry -}}
+{{ .Values.registry }}
+{{- else -}}
+etcd://{{ range until 3 }}{{ if . }},{{ end }}{{ include "shardkv.etcdHost" (list $ .) }}:2379{{ end }}
+{{- end }}
+{{- end }}
+
+{{- define "shardkv.podSettings" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+{{- end }}
+
+{{- define "shardkv.containerSecurity" -}}
+{allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+{{- end }}
+
+{{/* Puts a part's pods on different hosts, where there are enough. Takes its labels. */}}
+{{- define "shardkv.spread" -}}
+[{maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {{ . }}}}]
+{{- end }}
+
+{{/* Takes the root and the size. */}}
+{{- define "shardkv.claim" -}}
+- metadata: {name: data}
+  spec:
+    accessModes: [ReadWriteOnce]
+    resources: {requests: {storage: {{ last . | quote }}}}
+    {{- with (first .).Values.storageClass }}
+    storageClassName: {{ . | quote }}
+    {{- end }}
+{{- end }}

@@ -1,0 +1,37 @@
+# Push the image of scripts/package.sh to a registry of your own, and name it here.
+image: shardkv:0.1.0
+
+# A larger number adds nodes, and the cluster moves shards to them. Before you lower it, run shardkv node remove.
+nodes: 3
+# These two count only at the first install. The number of shards is permanent.
+replicas: 3
+shards: 256
+
+# One of the next two is required.
+# A Secret with ca.pem, tokens, and POD.pem and POD.key for each node.
+tlsSecret: ""
+# Everyone in the network may read and write.
+insecure: false
+
+# A node takes three quarters of the memory limit as its --max-memory.
+resources:
+  requests: {cpu: "1", memory: 2Gi}
+  limits: {memory: 2Gi}
+storage: 8Gi
+# Empty = the cluster's default.
+storageClass: ""
+
+# The field of a pod that names its zone. Where pods have their node's topology labels, use
+# metadata.labels['topology.kubernetes.io/zone'].
+zoneField: spec.nodeName
+clusterDomain: cluster.local
+# More options for shardkv server, such as --durability=durable.
+options: []
+
+# etcd://HOST:PORT,… of your own etcd. Empty = the chart runs three members.
+registry: ""
+etcd:
+  image: quay.io/coreos/etcd:v3.5.21
+  storage: 4Gi
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
