@@ -17,6 +17,7 @@ let package = Package(
     name: "shardkv",
     products: [
         .library(name: "ShardKV", targets: ["ShardKV"]),
+        .library(name: "ShardKVLifecycle", targets: ["ShardKVLifecycle"]),
         .library(name: "ShardKVTesting", targets: ["ShardKVTesting"]),
         .executable(name: "shardkv", targets: ["ShardKVCommand"]),
         .executable(name: "shardkv-fake-cluster", targets: ["FakeCluster"]),
@@ -100,7 +101,6 @@ let package = Package(
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "Logging", package: "swift-log"),
-                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
             ],
             swiftSettings: settings
         ),
@@ -114,6 +114,12 @@ let package = Package(
             swiftSettings: settings
         ),
         .target(name: "ShardKVTesting", dependencies: ["ShardKV"], swiftSettings: settings),
+        // Apart from ShardKV, so that only the programs that use ServiceLifecycle build it and its dependencies.
+        .target(
+            name: "ShardKVLifecycle",
+            dependencies: ["ShardKV", .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")],
+            swiftSettings: settings
+        ),
         // Assembles a server: membership, data directory, ports, drain.
         .target(
             name: "ShardKVServer",
@@ -124,7 +130,6 @@ let package = Package(
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
             ],
             resources: [.embedInCode("Admin/page.html")],
             swiftSettings: settings
@@ -140,8 +145,6 @@ let package = Package(
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
-                .product(name: "UnixSignals", package: "swift-service-lifecycle"),
             ],
             swiftSettings: settings
         ),
@@ -368,7 +371,7 @@ let package = Package(
         .testTarget(
             name: "ShardKVTests",
             dependencies: [
-                "KVCore", "KVWire", "KVSharding", "KVClient", "ShardKV",
+                "KVCore", "KVWire", "KVSharding", "KVClient", "ShardKV", "ShardKVLifecycle",
                 .product(name: "CoreMetrics", package: "swift-metrics"),
                 .product(name: "MetricsTestKit", package: "swift-metrics"),
                 .product(name: "Logging", package: "swift-log"),

@@ -6,7 +6,6 @@ internal import KVWire
 public import Logging
 public import NIOCore
 public import NIOPosix
-public import ServiceLifecycle
 internal import Synchronization
 
 /// A client of a ShardKV cluster: gets, sets and deletes keys on the nodes that a shard map names.
@@ -17,7 +16,7 @@ internal import Synchronization
 ///
 /// Keys: 1 byte to 64 KiB; values: 0 bytes to 64 MiB (the servers' defaults); both are arbitrary bytes, and a `String`
 /// stands for its UTF-8. Every call throws `ShardKVError`, and ends with CANCELLED when its task is cancelled.
-public final class ShardKVClient: Service, Sendable {
+public final class ShardKVClient: Sendable {
     package let cluster: ClusterClient<NodeConnections, SystemTime>
     let connections: NodeConnections
     /// Nil = each caller reads for itself.
@@ -93,16 +92,13 @@ public final class ShardKVClient: Service, Sendable {
         timeoutMilliseconds = configuration.timeout.milliseconds
     }
 
-    /// Follows the files of the shard map and the certificates until graceful shutdown or cancellation. Then closes the
+    /// Follows the files of the shard map and the certificates until its task is cancelled. Then closes the
     /// connections.
-    /// - Throws: nothing. `Service` requires the signature.
+    /// - Throws: nothing. The signature is that of a service.
     public func run() async throws {
-        try? await cancelWhenGracefulShutdown {
-            while true {
-                try await Task.sleep(for: .milliseconds(Int64(ShardMapFile.pollIntervalMilliseconds)))
-                await self.refreshShardMap()
-                self.refreshCertificates()
-            }
+        while (try? await Task.sleep(for: .milliseconds(Int64(ShardMapFile.pollIntervalMilliseconds)))) != nil {
+            await refreshShardMap()
+            refreshCertificates()
         }
         await close()
     }

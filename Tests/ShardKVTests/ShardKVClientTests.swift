@@ -4,6 +4,7 @@ import KVSharding
 import KVWire
 import Logging
 import ServiceLifecycle
+import ShardKVLifecycle
 import ShardKV
 import Testing
 
@@ -259,7 +260,7 @@ import Testing
 
     @Test func endsWithItsServiceGroup() async throws {
         let client = try client(map([]))
-        let group = ServiceGroup(services: [client], logger: Logger(label: "test"))
+        let group = ServiceGroup(services: [ShardKVService(client)], logger: Logger(label: "test"))
         let running = Task { try await group.run() }
         await group.triggerGracefulShutdown()
         try await running.value
