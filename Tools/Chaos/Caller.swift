@@ -69,7 +69,7 @@ struct Caller {
         }
     }
 
-    /// One that no other call has.
+    /// Returns a value that no other call writes.
     private mutating func value() -> [UInt8] {
         lastValue += 1
         return contents.value("\(store.caller).\(lastValue)", &random)

@@ -6,7 +6,7 @@ internal import KVSharding
 internal import NIOCore
 internal import Synchronization
 
-/// The processes of a run, the ways between them, and the shard map that they follow: what faults are done to.
+/// The target of the faults: the processes of a run, the proxies between them, and their shard map.
 final class ChaosCluster: Sendable {
     let scenario: Scenario
     let losses: LossWatch
@@ -63,7 +63,7 @@ final class ChaosCluster: Sendable {
         }
     }
 
-    /// All at once.
+    /// Ends these nodes at the same moment.
     func end(_ nodes: [String], with signal: Int32 = SIGKILL) async {
         let begin = recorder.now
         for node in nodes {
@@ -74,7 +74,8 @@ final class ChaosCluster: Sendable {
         recorder.add(crash: Span(begin, recorder.now))
     }
 
-    /// The lock of a registry's directory or of a data directory keeps it out. Without them the newer process counts.
+    /// The lock of a registry's directory or of a data directory refuses a second process. Without such a lock, the
+    /// second process replaces the first.
     func startSecondProcess(of node: String) async throws {
         guard scenario.mode.hasEtcd, !scenario.mode.hasDisks else { return try await server(node).startInVain() }
         losses.ended(node)

@@ -13,7 +13,7 @@ struct ChaosCommand: AsyncParsableCommand {
         abstract: "Load and faults on real processes, and a check of their history."
     )
 
-    /// Beyond load and faults: two waits for readiness, and the calls of the end.
+    /// The time that a history needs beside its faults: for two waits until it is ready, and for the last reads.
     private static let spareSeconds = 600.0
 
     @Option(help: "How long faults go on in each history.")

@@ -31,7 +31,7 @@ struct ChaosReport {
 
     var problems: [String] { failures.map { "FAILURE \($0)" } + violations.map { "VIOLATION \($0)" } }
 
-    /// Leaves everything that is known of the run.
+    /// Writes everything that is known of the run to files.
     func write(to directory: URL) throws {
         let keys = Set(violations.map(\.operation.key)).sorted { $0.lexicographicallyPrecedes($1) }
         let losses = history.losses.map { "\($0)" }

@@ -15,7 +15,7 @@ struct ChaosRun {
     let setup: Setup
     /// The longest that a caller waits before its next call.
     let pauseMilliseconds: Int
-    /// For maps, logs and, after a failure, the history.
+    /// The folder for maps, logs and, after a failure, the history.
     let directory: URL
 
     func run() async throws -> ChaosReport {
@@ -49,7 +49,7 @@ struct ChaosRun {
         return ChaosReport(scenario: scenario, recorder: recorder, crashes: crashes, failures: failures)
     }
 
-    /// One half knows the map's file, the other only where the nodes are.
+    /// Half of the clients read the map's file. The others know only the addresses of the nodes.
     private func makeClients(_ cluster: ChaosCluster) throws -> [ShardKVClient] {
         try (0..<Scenario.clientCount).map { number in
             let source: ShardMapSource =
@@ -63,7 +63,7 @@ struct ChaosRun {
         }
     }
 
-    /// Load and faults at once; the load ends a little after the last fault.
+    /// Runs the load and the faults together. The load ends a little after the last fault.
     private func load(_ clients: [ShardKVClient], _ cluster: ChaosCluster, _ recorder: Recorder) async throws {
         recorder.beginLoad()
         try await withThrowingTaskGroup { group in
@@ -97,8 +97,8 @@ struct ChaosRun {
         }
     }
 
-    /// All is well: every node serves what the last map gives it, and all of them show the same.
-    /// - Returns: what fails all the same.
+    /// Checks that every node serves what the last map gives it, and that all replicas are equal.
+    /// - Returns: the failures.
     private func recover(
         _ clients: [ShardKVClient],
         _ cluster: ChaosCluster,

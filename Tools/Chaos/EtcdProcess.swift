@@ -5,7 +5,7 @@ internal import Synchronization
 
 /// An etcd with one member, which keeps its ports and its data when it starts again.
 final class EtcdProcess: Sendable {
-    /// For `--registry`.
+    /// The value for `--registry`.
     let location: String
     private let port: Int
     private let arguments: [String]
@@ -22,7 +22,7 @@ final class EtcdProcess: Sendable {
             binary, "--data-dir", directory.appending(path: "etcd").path,
             "--listen-client-urls", client, "--advertise-client-urls", client,
             "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=\(peer)",
-            // It elects itself sooner.
+            // With these times it elects itself sooner.
             "--heartbeat-interval", "40", "--election-timeout", "200",
         ]
     }

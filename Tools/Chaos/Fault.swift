@@ -6,10 +6,10 @@ enum Fault: CustomStringConvertible {
     case end(node: String, downMilliseconds: Int)
     /// SIGSTOP, and SIGCONT later.
     case stop(node: String, milliseconds: Int)
-    /// What these sources exchange with a node waits, or is lost with its connections.
+    /// Holds the traffic between these sources and a node. With `resets`, their connections are closed afterwards.
     case cut(node: String, sources: [String], directions: [Direction], milliseconds: Int, resets: Bool)
     case delay(node: String, sources: [String], byMilliseconds: Int, milliseconds: Int)
-    /// By its place in the series.
+    /// Publishes the map with this number in the series.
     case map(Int)
     /// The map's file is an earlier map for a time, or a new one that lacks the line of a shard.
     case badMap(isStale: Bool, milliseconds: Int)

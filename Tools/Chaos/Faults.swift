@@ -1,7 +1,7 @@
 internal import Foundation
 internal import NIOCore
 
-/// Lets the events of a schedule happen: each lane in its order, and all lanes at once.
+/// Performs the events of a schedule: those of one lane in their order, and all lanes at the same time.
 struct Faults {
     let cluster: ChaosCluster
     let recorder: Recorder
@@ -111,7 +111,7 @@ struct Faults {
         return !changed.isEmpty
     }
 
-    /// At most to the end of the schedule.
+    /// Sleeps, but not beyond the end of the schedule.
     private func pause(_ milliseconds: Int) async throws {
         try await Task.sleep(until: min(end, .now + .milliseconds(milliseconds)), clock: .continuous)
     }

@@ -5,7 +5,7 @@ internal import Synchronization
 
 /// Ctrl-C leaves nothing behind: no process, no directory.
 enum Interrupts {
-    /// Has the files of all histories.
+    /// The folder with the files of all histories.
     static let directory = Mutex<URL?>(nil)
 
     /// - Returns: the objects that the caller must keep for as long as signals should be handled.

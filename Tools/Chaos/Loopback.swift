@@ -4,7 +4,7 @@ internal import Synchronization
 
 /// Finds free ports of 127.0.0.1, and makes HTTP requests.
 enum Loopback {
-    /// Below those that the system gives to connections: such a port stays free while its listener is away.
+    /// The system gives higher ports to connections, so one of these stays free while its listener restarts.
     private static let ports = 12_000..<32_000
     private static let next = Atomic(Int.random(in: 0..<ports.count))
 

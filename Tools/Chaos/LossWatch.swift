@@ -3,7 +3,7 @@ internal import KVRegistry
 internal import KVSharding
 internal import Synchronization
 
-/// Sees in the registry when a shard has lost its memory, because all that had it have ended.
+/// Watches the registry for shards that lost their memory because all their replicas ended.
 final class LossWatch: Sendable {
     private let registry: any Registry
     private let recorder: Recorder
@@ -43,7 +43,7 @@ final class LossWatch: Sendable {
         if hasDisks, isEmpty {
             return state.faults.append("shard \(shard) began empty though its records were on disks")
         }
-        // Not all of them need have ended just now: a view in between may have been missed.
+        // Some replicas may have ended earlier, because the watch may have skipped a view.
         let ends = old.replicas.compactMap { state.ends[$0.node] }
         guard let first = ends.min() else {
             return state.faults.append("shard \(shard) lost its memory though none of its replicas had ended: \(old)")

@@ -6,7 +6,7 @@ internal import KVSharding
 /// The wall clock and the disk of a node. Tools/ChaosPreload/machine.c is the part in the server, and explains the
 /// files.
 struct Machine {
-    /// By its position in `struct settings`.
+    /// The raw value is the offset of the setting in `struct settings`.
     enum Setting: UInt64, CaseIterable {
         case clockOffsetSeconds = 0
         case isFull = 8

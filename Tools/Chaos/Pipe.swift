@@ -13,7 +13,7 @@ final class Pipe {
     var isOpen = true { didSet { pump() } }
     /// How long each piece is under way.
     var delay = TimeAmount.zero
-    /// Where it goes, once connected.
+    /// The channel that receives the bytes, once it is connected.
     var target: (any Channel)? { didSet { pump() } }
     private let loop: any EventLoop
     private var items: [(due: NIODeadline, item: Item)] = []
@@ -62,7 +62,7 @@ final class PipeInlet: ChannelInboundHandler {
     private let pipe: Pipe
     private let look: (ByteBuffer) -> Void
 
-    /// - Parameter look: is shown what arrives before it goes on.
+    /// - Parameter look: gets the bytes before they are passed on.
     init(_ pipe: Pipe, look: @escaping (ByteBuffer) -> Void = { _ in }) {
         self.pipe = pipe
         self.look = look

@@ -11,7 +11,7 @@ final class Proxy: @unchecked Sendable {
     /// What is done to the connections of some sources.
     struct Trouble {
         var sources: Set<String> = []
-        /// Nothing passes in these.
+        /// Nothing passes in these directions.
         var cut: Set<Direction> = []
         var delay = TimeAmount.zero
     }
@@ -24,7 +24,7 @@ final class Proxy: @unchecked Sendable {
         var connections = 0
     }
 
-    /// Where all others are to connect to.
+    /// The port to which nodes and clients connect.
     let port: Int
     private let loop: any EventLoop
     private let state: NIOLoopBound<State>
@@ -98,7 +98,7 @@ final class Proxy: @unchecked Sendable {
     }
 }
 
-/// From the side that connected.
+/// A direction, as the side that connected sees it.
 enum Direction: String, Sendable, CaseIterable {
     case requests
     case answers
@@ -116,7 +116,7 @@ final class Relay {
     private let requests: Pipe
     private let answers: Pipe
     private let state: Proxy.State
-    /// What has come of the first request; nil = it is known.
+    /// The bytes of the first request so far; nil = the source is known.
     private var beginning: [UInt8]? = []
 
     init(_ accepted: any Channel, number: Int, _ state: Proxy.State) {

@@ -14,7 +14,7 @@ final class Recorder: Sendable {
         var load = Span(0, 0)
         var doneWrites = 0
         var calls: (count: Int, errors: [String]) = (0, [])
-        /// For each key, whose value a version is.
+        /// For each key, the value of each version.
         var values: [[UInt8]: [Entry.Version: [UInt8]]] = [:]
     }
 
@@ -57,7 +57,7 @@ final class Recorder: Sendable {
     var counts: [String: Int] { state.withLock { $0.counts } }
     /// When processes ended.
     var crashes: [Span] { state.withLock { $0.crashes } }
-    /// When callers made calls; it has no end while they are to go on.
+    /// The time in which callers made calls. It has no end while they run.
     var load: Span { state.withLock { $0.load } }
     /// Whether the callers are to go on.
     var isLoaded: Bool { load.end == Span.never }

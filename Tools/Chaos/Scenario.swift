@@ -1,14 +1,14 @@
 internal import KVHistory
 internal import KVSharding
 
-/// What a history is about: all of it follows from the seed, but for the moments at which processes get to run.
+/// The plan of a history. The seed decides all of it, except when the system runs each process.
 struct Scenario {
     let seed: UInt64
     let milliseconds: Int
     let mode: Mode
     let nodes: [String]
     let contents: Contents
-    /// Each process that dies was ready before, and so were all others. Disks need no such care.
+    /// A process is ended only while the cluster is ready. Clusters with disks do not need that.
     let isCareful: Bool
     /// The clients send plain Sets to all replicas: in every second history.
     var replicatesSets: Bool { seed % 2 == 1 }
@@ -44,7 +44,7 @@ struct Scenario {
         events = schedule.events.sorted { $0.at < $1.at }
     }
 
-    /// For people: everything that the seed decided.
+    /// Everything that the seed decided, as text.
     var lines: [String] {
         [
             "seed \(seed), \(milliseconds) ms, \(mode), \(contents)\(isCareful ? ", careful" : "")",

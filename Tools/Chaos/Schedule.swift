@@ -16,7 +16,7 @@ struct Event {
     var fault: Fault
 }
 
-/// Draws up what happens when. Each lane has random numbers of its own.
+/// Chooses the faults and their times. Each lane has random numbers of its own.
 struct Schedule {
     let nodes: [String]
     let milliseconds: Int

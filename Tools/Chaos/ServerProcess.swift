@@ -38,21 +38,17 @@ final class ServerProcess: Sendable {
     /// One of its processes ended though it was not asked to.
     var hasDied: Bool { state.withLock { $0.hasDied || $0.isUp && $0.child?.isRunning == false } }
 
-    /// Starts a process and waits until it has registered. Tries again while etcd is away, as a service manager does.
+    /// Starts a process and waits until it has registered. The process itself waits while etcd is away.
     func start() async throws {
         // A server does not start on a full disk. Times to live outlive a process by the wall clock.
         if mode.hasDisks { for setting in Machine.Setting.allCases { try machine.set(setting, to: 0) } }
-        let deadline = ContinuousClock.now + Self.startTime
-        while true {
-            let child = try Child(arguments, environment: machine.environment, log: log)
-            state.withLock { $0.child = child }
-            if try await comesUp(child, by: deadline) { return state.withLock { $0.isUp = true } }
+        let child = try Child(arguments, environment: machine.environment, log: log)
+        state.withLock { $0.child = child }
+        guard try await comesUp(child, by: .now + Self.startTime) else {
             let reason = child.output.split(separator: "\n").last { $0.lowercased().hasPrefix("error") } ?? ""
-            guard mode.hasEtcd, reason.contains("etcd") else {
-                throw ChaosError("\(node) ended at its start: \(reason)")
-            }
-            try await Task.sleep(for: .milliseconds(200))
+            throw ChaosError("\(node) ended at its start: \(reason)")
         }
+        state.withLock { $0.isUp = true }
     }
 
     /// Starts a second process of the node, which cannot reach the first and has to take its place.

@@ -15,7 +15,7 @@ struct Setup {
 
     let binary: String
     let etcdBinary: String
-    /// What `Machine.buildLibrary` made.
+    /// The library that `Machine.buildLibrary` made.
     let library: URL
     let serverOptions: [String]
     /// The library ignores flushes of the log.
