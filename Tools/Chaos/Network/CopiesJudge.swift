@@ -20,6 +20,11 @@ final class CopiesJudge: Sendable {
     }
 
     private let state = Mutex(State())
+    /// How many healthy members a shard must keep, if it had so many.
+    private let keptCount: Int
+
+    /// - Parameter isPlanned: the planner may move a replica from a healthy node to the one that then fails.
+    init(isPlanned: Bool) { keptCount = NetworkPlan.replicaCount - (isPlanned ? 1 : 0) }
 
     /// Runs until its task is cancelled.
     func watch(_ registry: any Registry, _ recorder: Recorder) async {
@@ -28,7 +33,7 @@ final class CopiesJudge: Sendable {
                 guard let shard = Int(entry.key.dropFirst(6)), let view = ShardView(json: entry.value) else { continue }
                 let members = view.members.map(\.node)
                 recorder.note("shard \(shard): members \(members), joining \(view.joining.map(\.node))")
-                state.withLock { Self.take(members, of: shard, &$0) }
+                state.withLock { take(members, of: shard, &$0) }
             }
         }
     }
@@ -50,7 +55,7 @@ final class CopiesJudge: Sendable {
         }
     }
 
-    private static func take(_ members: [String], of shard: Int, _ state: inout State) {
+    private func take(_ members: [String], of shard: Int, _ state: inout State) {
         state.members[shard] = members
         let before = state.membersBefore[shard] ?? []
         let counts = state.suspects.map { suspect in
@@ -58,7 +63,7 @@ final class CopiesJudge: Sendable {
         }
         guard let healthy = counts.map(\.now).max() else { return }
         state.verdict.fewestHealthyMembers = min(state.verdict.fewestHealthyMembers, healthy)
-        guard counts.allSatisfy({ $0.now < min($0.before, NetworkPlan.replicaCount) }) else { return }
+        guard counts.allSatisfy({ $0.now < min($0.before, keptCount) }) else { return }
         if state.verdict.complaints[shard] == nil {
             state.verdict.complaints[shard] = "shard \(shard) lost a healthy member: \(before) became \(members)"
         }

@@ -37,7 +37,7 @@ final class HostedCluster: Sendable {
         registry = try openRegistry("etcd://\(members.joined(separator: ","))")
         try ControlGroup("\(plan.seed)").limit(cores: plan.hasLittleCPU ? Self.littleCores : nil)
         try Data("ops read,write,administer certificate\n".utf8).write(to: directory.appending(path: "tokens"))
-        try writeMap()
+        if !plan.isPlanned { try writeMap() }
     }
 
     var mapPath: String { directory.appending(path: "map.json").path }
@@ -60,6 +60,17 @@ final class HostedCluster: Sendable {
     }
 
     // MARK: Machines
+
+    /// Starts all machines but the spare.
+    func begin() async throws {
+        for node in plan.nodes { try switchOn(node) }
+        guard plan.isPlanned else { return }
+        _ = try await etcdLeader()
+        let sizes = ["--nodes", "\(plan.nodes.count)", "--shards", "\(NetworkPlan.shardCount)"]
+        let command = try command(["init", "--replace-after", "2s"] + sizes + registryOptions)
+        await command.wait()
+        guard command.hasSucceeded else { throw ChaosError("init failed: \(command.output)") }
+    }
 
     /// Starts a machine's node and its member of etcd at the same moment, as a boot does.
     func switchOn(_ node: String) throws {
@@ -89,7 +100,8 @@ final class HostedCluster: Sendable {
     }
 
     private func serverCommand(of node: String) -> [String] {
-        var words = [setup.binary, "server", "--node", node, "--shardmap", mapPath] + registryOptions
+        var words = [setup.binary, "server", "--node", node] + registryOptions
+        words += plan.isPlanned ? ["--address", address(of: node)] : ["--shardmap", mapPath]
         if plan.hasDisks { words += ["--data-dir", directory.appending(path: node).path] }
         guard let certificates else { return words + ["--insecure"] + setup.serverOptions }
         words += ["--tls-certificate", certificates.certificate(node), "--tls-key", certificates.key(node)]
@@ -163,7 +175,8 @@ final class HostedCluster: Sendable {
 
     /// Starts a command of `shardkv` on the clients' machine. Each has a log of its own.
     func command(_ words: [String]) throws -> Child {
-        var environment = ["SHARDKV_SHARDMAP": mapPath]
+        let url = "shardkv://\(plan.nodes.map(address).joined(separator: ","))"
+        var environment = plan.isPlanned ? ["SHARDKV_URL": url] : ["SHARDKV_SHARDMAP": mapPath]
         environment["SHARDKV_TLS_CA"] = certificates?.authority
         environment["SHARDKV_TLS_CERTIFICATE"] = certificates?.certificate("ops")
         environment["SHARDKV_TLS_KEY"] = certificates?.key("ops")

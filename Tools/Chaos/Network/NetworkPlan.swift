@@ -18,6 +18,8 @@ struct NetworkPlan {
     var hasTLS: Bool { seed % 2 == 0 }
     var hasDisks: Bool { seed % 4 >= 2 }
     var hasLittleCPU: Bool { seed % 5 == 0 }
+    /// The planner places the shards, and replaces a silent node while its fault lasts.
+    var isPlanned: Bool { seed % 3 == 0 }
     var etcdHosts: [String] { Array(nodes.prefix(3)) }
 
     /// - Parameter kinds: the faults take these kinds in turn, so that consecutive seeds cover all of them.
@@ -41,7 +43,7 @@ struct NetworkPlan {
     }
 
     var summary: String {
-        let traits = [(hasTLS, "TLS"), (hasDisks, "disks"), (hasLittleCPU, "little CPU")]
+        let traits = [(isPlanned, "planned"), (hasTLS, "TLS"), (hasDisks, "disks"), (hasLittleCPU, "little CPU")]
         return (["\(nodes.count) nodes"] + traits.filter(\.0).map(\.1)).joined(separator: ", ")
     }
 

@@ -107,6 +107,7 @@ struct NetworkPage {
         var groups = NetworkFault.Kind.allCases.map { kind in (kind.rawValue, runs.filter { $0.fault.kind == kind }) }
         let single = runs.filter(\.fault.isSingle)
         groups += [("with TLS", single.filter(\.plan.hasTLS)), ("with little CPU", single.filter(\.plan.hasLittleCPU))]
+        groups += [("planned clusters", single.filter(\.plan.isPlanned))]
         let kinds = groups.filter { !$1.isEmpty }.map { name, runs in
             [
                 name, "\(runs.count)", Self.fewest(runs), Self.failed(runs), Self.longest(runs, 3),

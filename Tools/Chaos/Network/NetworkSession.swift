@@ -12,7 +12,7 @@ final class NetworkSession: Sendable {
     private let cluster: HostedCluster
     private let recorder: Recorder
     private let person: Operator
-    private let copies = CopiesJudge()
+    private let copies: CopiesJudge
     private let sums = Sums()
     private let pauseMilliseconds: Int
 
@@ -22,6 +22,7 @@ final class NetworkSession: Sendable {
         self.cluster = cluster
         self.pauseMilliseconds = pauseMilliseconds
         recorder = Recorder(shardCount: NetworkPlan.shardCount, hasDisks: plan.hasDisks)
+        copies = CopiesJudge(isPlanned: plan.isPlanned)
         person = Operator(cluster, recorder)
     }
 
@@ -30,7 +31,7 @@ final class NetworkSession: Sendable {
         var report = NetworkReport(plan: plan)
         let watch = Task { await copies.watch(cluster.registry, recorder) }
         do {
-            for node in plan.nodes { try cluster.switchOn(node) }
+            try await cluster.begin()
             try await waitUntilWhole("at the start")
             for index in plan.faults.indices {
                 report.runs.append(try await run(index))

@@ -75,8 +75,11 @@ final class Operator: Sendable {
 
     private func changeMap(_ words: [String]) async throws {
         let values = ["NEW": HostedCluster.spare, "HOST:PORT": cluster.address(of: HostedCluster.spare)]
-        let command = try start(words.map { values[$0] ?? $0 })
+        let command = try start(
+            words.map { values[$0] ?? $0 } + (cluster.plan.isPlanned ? cluster.registryOptions : [])
+        )
         running.withLock { $0.append(command) }
+        if cluster.plan.isPlanned { return try cluster.switchOn(HostedCluster.spare) }
         guard words.contains("NEW") else { return }
         while command.isRunning {
             if try String(contentsOfFile: cluster.mapPath, encoding: .utf8).contains("\"\(HostedCluster.spare)\"") {
