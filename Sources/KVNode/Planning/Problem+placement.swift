@@ -15,6 +15,11 @@ extension Problem {
 
     /// What a plan leaves undone, and why.
     package static func of(_ plan: Plan, _ policy: ClusterPolicy) -> [Problem] {
+        // A node that hears few others may be the one that is cut off, so it advises nothing against them.
+        for case .tooManySilent(let silent, let nodeCount) in plan.reasons where 2 * silent.count > nodeCount {
+            let summary = "the planner does not hear \(silent.count) of \(nodeCount) nodes, and may itself be cut off"
+            return [Problem(.plannerWaits, .notice, summary, remedy: "check the network, and bring them back")]
+        }
         let count = plan.laterMoves.count
         let later = "the planner moves \(count) more replica\(count == 1 ? "" : "s") after the copies under way"
         return ((count > 0 ? [(later, "")] : []) + plan.reasons.map { $0.words(policy) }).map {
