@@ -15,8 +15,12 @@ struct NetworkReport {
         var failedCalls: [String] = []
         var longestCallMilliseconds = 0
         var status = StatusText("")
+        /// Before the fault ended, the planner gave all shards their members back.
+        var isRepaired = false
 
-        var statusComplaints: [String] { fault.isBetweenNodes ? status.complaints(about: fault) : [] }
+        var statusComplaints: [String] {
+            fault.isBetweenNodes ? status.complaints(about: fault, isRepaired: isRepaired) : []
+        }
 
         var complaints: [String] {
             guard fault.isSingle else { return [] }
@@ -115,7 +119,7 @@ struct NetworkPage {
             ]
         }
         let firstLines = NetworkFault.Kind.allCases.flatMap { kind in
-            let own = runs.filter { $0.fault.kind == kind && $0.fault.isBetweenNodes }
+            let own = runs.filter { $0.fault.kind == kind && $0.fault.isBetweenNodes && !$0.isRepaired }
             return [false, true].compactMap { isWide in own.first { $0.fault.isWide == isWide } }
         }
         let columns = ["fault", "runs", "fewest healthy members", "failed calls", "longest call, ms"]

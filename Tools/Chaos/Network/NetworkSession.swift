@@ -76,6 +76,7 @@ final class NetworkSession: Sendable {
         recorder.note("run \(index + 1): \(fault)")
         // The fault outlasts the calls that it hits first, so that its end cannot save them.
         run.status = try await endure(fault, seconds: run.timeoutSeconds + 1, run: index, mayChangeMap: isLast)
+        run.isRepaired = plan.isPlanned && copies.isWhole
         if !isLast {
             try await mend(fault)
             try await waitUntilWhole("after \(fault)")

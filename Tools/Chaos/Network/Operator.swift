@@ -21,10 +21,13 @@ struct StatusText {
     }
 
     /// What is wrong with this text during a fault between nodes.
-    func complaints(about fault: NetworkFault) -> [String] {
+    /// - Parameter isRepaired: the planner has replaced the faulty node, so the cluster may be ready.
+    func complaints(about fault: NetworkFault, isRepaired: Bool) -> [String] {
         let named = Set(firstLine.matches(of: /\bn\d+\b/).map { String($0.0) })
         var complaints: [String] = []
-        if !named.isSuperset(of: fault.suspects), !(fault.isIntermittent && firstLine.hasPrefix("ready")) {
+        if !named.isSuperset(of: fault.suspects),
+            !((fault.isIntermittent || isRepaired) && firstLine.hasPrefix("ready"))
+        {
             complaints.append("the first line of status does not name \(fault.suspects): \(firstLine)")
         }
         for line in lines {
