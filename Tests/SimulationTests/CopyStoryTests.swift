@@ -97,6 +97,21 @@ import Testing
         #expect(story.peek("key", on: "n2") == (rule == nil ? "nothing" : "value"), story.log)
     }
 
+    /// R9: the node reads its disk while its clock is an hour ahead.
+    @Test func deadlinesFromTheDiskFollowTheMembersClock() throws {
+        let story = try Story(["n1", "n2"]) { $0.hasDisks = true }
+        let cluster = story.cluster
+        #expect(cluster.set("lock", "held", ttlMilliseconds: 3_610_000, on: "n1") == "done")
+        cluster.crash("n2")
+        cluster.clocks["n2"] = MachineClock(offset: 3_600_000)
+        cluster.start("n2")
+        cluster.clocks = [:]
+        settle(story)
+        cluster.crash("n1")
+        cluster.run(milliseconds: 15_000)
+        #expect(cluster.get("lock", on: "n2") == "held", story.log)
+    }
+
     // MARK: Recoveries
 
     /// R15: two replicas are dropped, and then the third machine is lost.

@@ -183,7 +183,11 @@ import Testing
 
     /// Only the primary's disk has the write, and that disk is lost.
     @Test(arguments: [nil, Ablation.flushed]) func aDurableWriteIsOnAllDisks(without rule: Ablation?) throws {
-        let story = try Story(["n1", "n2"], without: rule) { $0.hasDisks = true }
+        let story = try Story(["n1", "n2"], without: rule) {
+            $0.hasDisks = true
+            // n2 stays a member.
+            $0.ablations.insert(.failedDisk)
+        }
         let cluster = story.cluster
         cluster.setDiskFaults("n2", failures: 1, isFull: false)
         let isDone = cluster.set("a", "1", on: "n1") == "done"

@@ -63,7 +63,8 @@ extension NodeHandler {
                 guard let journal else { return read(interest.key, &found, in: &stream, store, now: now) }
                 let known = position.since.isNone ? position.pass?.through ?? stream.last : position.since
                 if known < stream.start, stream.keeps(.watchHorizon) { return .lost }
-                if position.pass == nil, position.since >= journal.from, read(journal, &found, stream, store, now: now) {
+                if position.pass == nil, position.since >= journal.from, read(journal, &found, stream, store, now: now)
+                {
                     return .read(found)
                 }
                 let through = position.pass?.through ?? stream.last
@@ -165,7 +166,7 @@ extension NodeHandler {
         // A very large value needs an answer of its own.
         for maxBytes in [Self.changeBytes, 1] {
             found = plan.found
-            cursor = plan.store.scan(from: start, maxBytes: maxBytes, budget: Self.passBudget) { record in
+            cursor = plan.store.scan(from: start, since: since, maxBytes: maxBytes, budget: Self.passBudget) { record in
                 guard record.version > since, interest.matches(record.key) else { return false }
                 found.needed = max(found.needed, record.version)
                 guard record.version <= plan.through || plan.isBehind, !since.isNone || record.hasValue(at: now)
@@ -216,7 +217,10 @@ extension WatchResponse.Change {
         self.init(
             key: Array(record.key),
             value: Array(record.value),
-            ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: now.milliseconds),
+            ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(
+                deadline: record.expiresAt,
+                now: now.milliseconds
+            ),
             version: record.version,
             deleted: record.kind != .live
         )
