@@ -33,7 +33,8 @@ class Terminal:
 
     def __init__(self, folder: Path, url: str) -> None:
         self._path, self._seen = folder / "terminal", 0
-        environment = os.environ | {"SHARDKV_URL": url, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
+        programs = f"{Path(sys.executable).parent}:{Path(str(BINARY)).absolute().parent}"
+        environment = os.environ | {"SHARDKV_URL": url, "PATH": f"{programs}:{os.environ['PATH']}"}
         with self._path.open("ab") as output:
             self._shell = subprocess.Popen(
                 ["bash"], stdin=subprocess.PIPE, stdout=output, cwd=ROOT, env=environment, start_new_session=True
@@ -83,10 +84,9 @@ def test_the_commands_print_what_the_page_says(title: str, real: RealCluster, tm
 @pytest.mark.parametrize("title", [title for title, section in SECTIONS.items() if "swift run" in section])
 def test_the_swift_program_prints_the_same(title: str, real: RealCluster, tmp_path: Path) -> None:
     (session,), (name,) = blocks("console", SECTIONS[title]), re.findall(r"`swift run (\S+)`", SECTIONS[title])
-    program = Path(str(BINARY)).with_name(name)
-    if not program.exists():
+    if not Path(str(BINARY)).with_name(name).exists():
         pytest.skip(f"{name} is not built beside SHARDKV_BINARY")
-    play(re.sub(r"python3 examples/\w+\.py", str(program), session), real, tmp_path)
+    play(re.sub(r"python3 examples/\w+\.py", name, session), real, tmp_path)
 
 
 def test_the_code_of_the_page_is_that_of_the_programs() -> None:
