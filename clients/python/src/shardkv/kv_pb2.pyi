@@ -257,29 +257,32 @@ class GetViewRequest(_message.Message):
     def __init__(self, shard: _Optional[int] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ["incarnation", "known_change", "known_process", "node", "process", "wall_ms"]
+    __slots__ = ["incarnation", "known_change", "known_process", "node", "process", "unanswered", "wall_ms"]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     KNOWN_CHANGE_FIELD_NUMBER: _ClassVar[int]
     KNOWN_PROCESS_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
+    UNANSWERED_FIELD_NUMBER: _ClassVar[int]
     WALL_MS_FIELD_NUMBER: _ClassVar[int]
     incarnation: int
     known_change: int
     known_process: int
     node: str
     process: int
+    unanswered: bool
     wall_ms: int
-    def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., unanswered: bool = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ["change", "granted", "has_room", "incarnation", "leaving", "process", "unflushed_ms", "views", "wall_ms"]
+    __slots__ = ["change", "granted", "has_room", "incarnation", "leaving", "process", "troubled", "unflushed_ms", "views", "wall_ms"]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
     GRANTED_FIELD_NUMBER: _ClassVar[int]
     HAS_ROOM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     LEAVING_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
+    TROUBLED_FIELD_NUMBER: _ClassVar[int]
     UNFLUSHED_MS_FIELD_NUMBER: _ClassVar[int]
     VIEWS_FIELD_NUMBER: _ClassVar[int]
     WALL_MS_FIELD_NUMBER: _ClassVar[int]
@@ -289,10 +292,11 @@ class HeartbeatResponse(_message.Message):
     incarnation: int
     leaving: bool
     process: int
+    troubled: _containers.RepeatedScalarFieldContainer[str]
     unflushed_ms: int
     views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
     wall_ms: int
-    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., unflushed_ms: _Optional[int] = ..., leaving: bool = ...) -> None: ...
+    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., unflushed_ms: _Optional[int] = ..., leaving: bool = ..., troubled: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Hello(_message.Message):
     __slots__ = ["challenge", "cluster", "map_epoch", "max_key_bytes", "max_payload_bytes", "max_value_bytes", "node", "process", "protocol_version", "registry", "registry_revision", "server_time_ms", "server_version"]
@@ -568,7 +572,7 @@ class ShardCopy(_message.Message):
     BUCKETS_FIELD_NUMBER: _ClassVar[int]
     CALLS: ShardCopy.Part
     DIGESTS: ShardCopy.Part
-    DISK: ShardCopy.Part
+    KEPT: ShardCopy.Part
     PART_FIELD_NUMBER: _ClassVar[int]
     RECORDS: ShardCopy.Part
     SINCE_FIELD_NUMBER: _ClassVar[int]
