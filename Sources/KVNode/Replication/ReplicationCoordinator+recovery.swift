@@ -99,8 +99,8 @@ extension ReplicationCoordinator {
         return whole.isEmpty ? disks.filter { registrations[$0.node]?.node.disk?.state == .incomplete } : whole
     }
 
-    /// The nodes that have to answer before the shard goes on: its members with disks, and if none of those is complete,
-    /// all that may have an older copy.
+    /// The nodes that have to answer before the shard goes on: its members with disks, and if none of those is
+    /// complete, all that may have an older copy.
     func awaitedCopies(of view: ShardView, _ replica: Replica) -> [String] {
         let members = disks(of: view, replica).filter { !isBack($0) }.map(\.node)
         guard members.isEmpty, completeDisks(of: view, replica).isEmpty else { return members }

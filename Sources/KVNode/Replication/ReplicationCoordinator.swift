@@ -208,8 +208,8 @@ struct ReplicationCoordinator: Sendable {
         markAll()
     }
 
-    /// Another node takes over a shard of this process: as a member, or while it copies. A node that the map wants has a
-    /// moment to begin its copy.
+    /// Another node takes over a shard of this process: as a member, or while it copies. A node that the map wants has
+    /// a moment to begin its copy.
     var isHandoverPending: Bool {
         let changedAt = replicas.reduce(leavingSince) { max($0, $1.learnedAt) }
         return replicas.contains { replica in
