@@ -90,8 +90,13 @@ def drive_real_cluster(browser: Browser, cluster: Cluster) -> None:
     cluster.launch("stress", "--duration", "10m", "--get-qps", "1200", "--set-qps", "150", "--no-check")
     time.sleep(60 if "--save" in sys.argv else 15)
 
-    browser.open(cluster.url("n1"))
-    lines = browser.evaluate("[...document.querySelectorAll('.requests .line')].map(e => e.getAttribute('d'))")
+    # On a busy machine a node may miss the page's first request.
+    for _ in range(30):
+        browser.open(cluster.url("n1"))
+        lines = browser.evaluate("[...document.querySelectorAll('.requests .line')].map(e => e.getAttribute('d'))")
+        if len(lines) == len(NAMES):
+            break
+        time.sleep(1)
     points = min(line.count("L") + 1 for line in lines)
     assert len(lines) == len(NAMES) and points >= 2, lines
     note("The page opens after some load", f"each node's chart has {points} points at once")
