@@ -27,6 +27,8 @@ struct PlanningState: Sendable {
     var revision: UInt64 = 0
     var absences: [String: Absence] = [:]
 
+    /// A map has named this process's node.
+    var wasMapped = false
     /// When the next round is due; `max` while one runs.
     var roundAt = MonotonicTime.zero
     /// That of the last round, if it had nothing to do.
@@ -104,7 +106,10 @@ extension ReplicationCoordinator {
         guard let policy = planning.policy, incarnation > 0, now >= max(planning.roundAt, startedAt + times.lease)
         else { return nil }
         planning.roundAt = now + roundMilliseconds
-        guard let turn = planningTurn else {
+        let isMapped = map?.nodes[node] != nil
+        planning.wasMapped = planning.wasMapped || isMapped
+        // A node that the others have given up is cut off from them. They take it back when they hear it.
+        guard isMapped || !planning.wasMapped, let turn = planningTurn else {
             (planning.problems, planning.settled, planning.undone) = ([], nil, nil)
             return nil
         }

@@ -282,7 +282,9 @@ private struct Round {
 
     /// A node that is dead or removed stays in the map while a list or a view has it: clients need its address.
     private func makeMap(_ lists: [[Int]]) throws(ShardMapError) -> ShardMap {
-        var isKept = names.indices.map { !isDead[$0] && !placement.nodes[$0].isLeaving }
+        // A silent node may be a rival planner that hears the dead one, and would put it back again and again.
+        let mayHaveRival = lists.joined().contains { !conditions[$0].answers }
+        var isKept = names.indices.map { (mayHaveRival || !isDead[$0]) && !placement.nodes[$0].isLeaving }
         for list in [lists, members].joined() { for node in list { isKept[node] = true } }
         let kept = names.indices.filter { isKept[$0] }
         var addresses: [String: NodeAddress] = [:]
