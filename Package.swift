@@ -180,8 +180,21 @@ let package = Package(
             path: "examples/swift/Idempotency",
             swiftSettings: settings
         ),
+        // The planner with a large cluster that exists only as a model, for Benchmarks/measure.
+        .executableTarget(
+            name: "planner-benchmark",
+            dependencies: ["KVSharding", "PlannerModel"],
+            path: "Benchmarks/Sources/planner-benchmark",
+            swiftSettings: settings
+        ),
 
         // Tests
+        .target(
+            name: "PlannerModel",
+            dependencies: ["KVSharding"],
+            path: "Tests/PlannerModel",
+            swiftSettings: settings
+        ),
         .target(name: "ConformanceVectors", path: "Tests/ConformanceVectors", swiftSettings: settings),
         .target(name: "ChildProcess", path: "Tests/ChildProcess", swiftSettings: settings),
         // What is done to a cluster and seen of it, and a checker of that: no product, for tests only.
@@ -225,7 +238,7 @@ let package = Package(
         .testTarget(
             name: "KVShardingTests",
             dependencies: [
-                "ConformanceVectors", "KVCore", "KVSharding",
+                "ConformanceVectors", "KVCore", "KVSharding", "PlannerModel",
             ],
             swiftSettings: settings
         ),
@@ -363,7 +376,7 @@ let package = Package(
         .testTarget(
             name: "IntegrationTests",
             dependencies: [
-                "ChildProcess", "KVCore", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVTesting",
+                "ChildProcess", "KVCore", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVTesting",
                 "TestCertificates",
             ],
             swiftSettings: settings

@@ -21,7 +21,7 @@ from report import RESULTS, Report
 
 FIGURES = (
     "requests instructions memory growth expiry storage durability client moves events faults protection experiments"
-    " stability replication copies isolation tls grpc registry calls"
+    " placement stability replication copies isolation tls grpc registry calls"
 ).split()
 """The modules of figures/: each is a command, and has PARTS by name."""
 

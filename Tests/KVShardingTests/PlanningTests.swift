@@ -1,4 +1,5 @@
 import KVSharding
+import PlannerModel
 import Testing
 
 @Suite struct PlanningTests {
@@ -40,6 +41,48 @@ import Testing
         #expect(next.nodeNames.map { next.shards(of: $0).count } == [10, 10, 0, 10, 10])
         // The other nodes have all shards already.
         #expect(try map(nodes: 2, shards: 4, replicas: 2).emptying("n1").members(of: 1) == ["n2"])
+    }
+
+    @Test func aNewNodeGetsNoShardThatItsHostHasAlready() throws {
+        var random = SeededRandom(seed: 1)
+        let old = try ShardMapGenerator(nodes: 4, shards: 48, replicas: 2, address: "a,b,c,d").generate(using: &random)
+        let second = NodeAddress(host: "a", port: 9100)
+        let replaced = try old.replacing("n2", by: "n5", at: second).dropping("n2")
+        for next in [replaced, try old.adding("n5", at: second), try old.adding("n5", at: address, zone: "a")] {
+            #expect(next.exposures == [] && next.replicaSpread <= 1 && next.primarySpread <= 1)
+        }
+    }
+
+    @Test func shardsThatOneFailureTakesAwayAreNamed() throws {
+        func map(hosts: [String], zones: [String: String] = [:]) throws -> ShardMap {
+            let nodes = hosts.enumerated().map { ("n\($0 + 1)", NodeAddress(host: $1, port: $0 + 1)) }
+            let members = [1: ["n1", "n2"], 2: ["n2", "n3"], 3: ["n1"]]
+            return try ShardMap(
+                numShards: 3,
+                nodes: Dictionary(uniqueKeysWithValues: nodes),
+                zones: zones,
+                members: members
+            )
+        }
+        func notes(_ map: ShardMap) -> [String] { map.exposures.map { "\($0.place) \($0.shards)" } }
+        #expect(notes(try map(hosts: ["a", "a", "b"])) == ["host a [1]"])
+        #expect(notes(try map(hosts: ["a", "b", "c"], zones: ["n2": "x", "n3": "x"])) == ["zone x [2]"])
+        #expect(notes(try map(hosts: ["a", "a", "a"])) == [])
+        #expect(notes(try map(hosts: ["a", "b", "c"], zones: ["n1": "x", "n2": "x", "n3": "x"])) == [])
+        #expect(throws: ShardMapError.self) { try map(hosts: ["a", "b", "c"], zones: ["n1": ""]) }
+    }
+
+    @Test func madeMapsHaveHashTagsAndChangesKeepWhatAMapHas() throws {
+        let made = try map(nodes: 3, shards: 2, replicas: 2)
+        let plain = try ShardMap(numShards: 2, nodes: made.nodes, members: [1: ["n1"], 2: ["n2"]])
+        #expect(made.hashTags && !plain.hashTags)
+        for map in [made, plain] {
+            let next = [
+                try map.adding("n4", at: address), try map.replacing("n1", by: "n4", at: address),
+                try map.emptying("n1"),
+            ]
+            #expect(next.allSatisfy { $0.hashTags == map.hashTags })
+        }
     }
 
     @Test func whatCanNotBeIsRefused() throws {

@@ -1,4 +1,5 @@
 import KVSharding
+import PlannerModel
 import Testing
 
 @Suite struct ShardMapGeneratorTests {
@@ -20,7 +21,7 @@ import Testing
         )
     }
 
-    @Test func placesAtRandomAndRepeatably() throws {
+    @Test func drawsTheNumbersOfReplicasRepeatably() throws {
         let generator = ShardMapGenerator(
             nodes: 10,
             shards: 200,
@@ -33,9 +34,29 @@ import Testing
         #expect(try generate(generator) == map)
         #expect(try generate(generator, seed: 2) != map)
         #expect(Set(map.shards.map { map.members(of: $0).count }) == [2, 3, 4])
-        // 600 places on 10 nodes: about 60 each.
-        #expect(map.nodeNames.allSatisfy { (30...90).contains(map.shards(of: $0).count) })
+        #expect(map.replicaSpread <= 1 && map.primarySpread <= 1)
         #expect(map.nodes["n10"]?.description == "[::1]:10")
+    }
+
+    @Test(arguments: [false, true], 3...8)
+    func noHostTakesAShardAway(stripe: Bool, nodes: Int) throws {
+        let map = try generate(
+            ShardMapGenerator(nodes: nodes, shards: 96, replicas: 2, stripe: stripe, address: "a,b,c")
+        )
+        #expect(map.shards.allSatisfy { Set(map.members(of: $0).map { map.nodes[$0]!.host }).count == 2 })
+        #expect(map.exposures == [] && map.replicaSpread <= 1 && map.primarySpread <= 1)
+        #expect(try map.emptying("n2").exposures == [])
+    }
+
+    @Test func replicasGoToDifferentZonesAndThenHosts() throws {
+        var generator = ShardMapGenerator(nodes: 8, shards: 64, replicas: 3, address: "a,b,c,d")
+        generator.zones = "east,west"
+        let map = try generate(generator)
+        #expect(map.zones["n1"] == "east" && map.zones["n6"] == "west")
+        #expect(try ShardMap(json: Array(map.json().utf8)) == map)
+        for list in map.shards.map(map.members) {
+            #expect(Set(list.map(map.zone)).count == 2 && Set(list.map { map.nodes[$0]!.host }).count == 3)
+        }
     }
 
     @Test(

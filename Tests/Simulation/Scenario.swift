@@ -65,7 +65,7 @@ package struct Scenario: Sendable {
     package let seed: UInt64
     package var milliseconds: Int
     package var leaseMilliseconds: UInt64
-    package let nodes: [String]
+    package var nodes: [String]
     package var load: Load
     /// The other clients are the library's.
     package var smallestClients: [String: SmallClient] = [:]
@@ -86,6 +86,8 @@ package struct Scenario: Sendable {
     package var series: MapSeries
     /// The maps' minimum of members; nil = the default.
     package var minMembers: Int?
+    /// Nil = the maps of the series place the shards.
+    package var planning: Planning?
     package var ablations: Set<Ablation> = []
     package var sickness: Sickness?
     /// Somebody does what `status` advises while the faults last.
@@ -172,6 +174,7 @@ package struct Scenario: Sendable {
         rates.restore = pause(0.15, 300...2000)
         if random.chance(0.5) { minMembers = 1 }
         drawFaultsOfCopies()
+        if let count = Planning.nodeCount(seed: seed) { addPlanner(nodeCount: count) }
     }
 
     /// The nodes keep their records, and lose their power now and then.
@@ -193,6 +196,7 @@ package struct Scenario: Sendable {
     }
 
     package var lastMap: ShardMap {
+        if let map = planning?.lastMap { return map }
         let owners = series.maps.last!
         do throws(ShardMapError) {
             return try ShardMap(

@@ -32,6 +32,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var clocks: [String: MachineClock] = [:]
     private(set) var darkMachines: Set<String> = []
     package var memoryLimits: [String: Int] = [:]
+    /// The zones that nodes name when they register.
+    package var zones: [String: String] = [:]
     /// Each machine has a disk.
     package var hasDisks = false
     /// Where there are disks, every write waits for them.
@@ -58,7 +60,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// The machines whose disks end no flush.
     package var hungDisks: Set<String> = []
     /// The map in force.
-    private(set) var map: ShardMap?
+    package private(set) var map: ShardMap?
     /// What the judges are told.
     var onMap: (ShardMap) -> Void = { _ in }
     var onView: (_ shard: Int, _ old: ShardView?, ShardView) -> Void = { _, _, _ in }
@@ -201,6 +203,10 @@ package final class SimulatedCluster: @unchecked Sendable {
         let old = Dictionary(uniqueKeysWithValues: registry.table.entries(since: 0).map { ($0.key, $0.value) })
         let outcomes = registry.table.replace(changes)
         for (change, outcome) in zip(changes, outcomes) {
+            if case .written = outcome, change.key == "map", let planned = try? ShardMap(json: change.value) {
+                map = planned
+                onMap(planned)
+            }
             guard case .written = outcome, change.key.hasPrefix("shard/"), let shard = Int(change.key.dropFirst(6)),
                 let view = ShardView(json: change.value)
             else { continue }
@@ -282,6 +288,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             let registration = NodeRegistration(
                 address: NodeAddress(host: name, port: 1),
                 process: process.number,
+                zone: zones[name],
                 disk: disk
             )
             let change = RegistryChange(key: key, expected: current?.revision ?? 0, value: registration.json)

@@ -56,29 +56,39 @@ package struct SimulatedHistory: Sendable {
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? 1 : nil
         for line in scenario.lines { cluster.log(line) }
         let copies = CopyJudges(scenario, cluster)
-        cluster.publish(scenario.lastMap)
-        for name in scenario.nodes { cluster.start(name) }
+        let planned = PlannedFaults(scenario, cluster)
+        if planned?.beginCluster() == nil {
+            cluster.publish(scenario.lastMap)
+            for name in scenario.nodes { cluster.start(name) }
+        }
         cluster.run(milliseconds: 2 * scenario.leaseMilliseconds)
         let clients = scenario.clients.map { name -> any StoreClient in
             if let kind = scenario.smallestClients[name] {
                 return SmallestClient(name, kind, cluster: cluster, nodes: scenario.nodes)
             }
             let replicates = scenario.replicatingClients.contains(name)
-            return LibraryClient(name, cluster: cluster, map: scenario.lastMap, replicatesSets: replicates)
+            return LibraryClient(
+                name,
+                cluster: cluster,
+                map: cluster.map ?? scenario.lastMap,
+                replicatesSets: replicates
+            )
         }
         let load = SimulatedLoad(scenario, cluster, clients)
         let faults = Faults(scenario, cluster)
         load.start()
         faults.start()
         copies.start()
+        planned?.start()
         if let standstill = scenario.standstill { run(through: standstill, cluster, load, faults) }
         cluster.run(milliseconds: UInt64(scenario.milliseconds) - (scenario.standstill?.startMilliseconds ?? 0))
         copies.heal()
         faults.heal()
+        planned?.heal()
         var report = Report(scenario: faults.scenario)
         report.readGap = load.counts.readGap
         report.writeGap = load.counts.writeGap
-        report.faults = faults.counts
+        report.faults = faults.counts.merging(planned?.counts ?? [:], uniquingKeysWith: +)
         if scenario.sickness != nil { report.faults["sick node"] = 1 }
         if scenario.hasOperator { report.faults["operator, and a lost machine"] = 1 }
         if scenario.unmountMilliseconds != nil { report.faults["start without volumes"] = 1 }
@@ -123,6 +133,8 @@ package struct SimulatedHistory: Sendable {
         // A call that began under faults may still fail.
         _ = cluster.run(atMost: 10_000) { load.underWay == 0 }
         report.failures += probe(cluster, load, clients)
+        if scenario.planning != nil { report.failures += cluster.bringPlannerToRest() }
+        report.scenario.planning?.lastMap = cluster.map
         let map = report.scenario.lastMap
         // A node that was dropped more than once waits before it joins again.
         if cluster.run(atMost: 200 * lease, until: { cluster.isSettled(map) }) {

@@ -29,6 +29,9 @@ struct SimulateCommand: AsyncParsableCommand {
     @Flag(help: "Every history has nodes with disks, and power cuts.")
     var disks = false
 
+    @Option(help: "Every history has a planned cluster of so many nodes.")
+    var plannedNodes: Int?
+
     @Flag(help: "Tell everything that happens.")
     var verbose = false
 
@@ -40,6 +43,7 @@ struct SimulateCommand: AsyncParsableCommand {
 
     func validate() throws {
         if histories < 1 { throw ValidationError("--histories must be above 0") }
+        if let plannedNodes, plannedNodes < 4 { throw ValidationError("--planned-nodes must be at least 4") }
         if jobs < 1 { throw ValidationError("--jobs must be above 0") }
         if eachRule && !unsafeOff.isEmpty { throw ValidationError("--each-rule and --unsafe-off exclude each other") }
     }
@@ -108,6 +112,7 @@ struct SimulateCommand: AsyncParsableCommand {
                 if index >= jobs, let report = await group.next(), !take(report) { return }
                 var scenario = Scenario(seed: seed &+ UInt64(index))
                 scenario.ablations = rules
+                if let plannedNodes { scenario.addPlanner(nodeCount: plannedNodes) }
                 if disks { scenario.addDisks(power: 300...1500, trouble: index % 2 == 0 ? 300...2000 : nil) }
                 let history = SimulatedHistory(scenario, isLogging: verbose)
                 group.addTask { await Self.run(history) }

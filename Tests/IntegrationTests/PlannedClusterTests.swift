@@ -1,0 +1,136 @@
+import Foundation
+import KVSharding
+import KVWire
+import ShardKV
+import Testing
+
+extension ProcessTests {
+    /// Clusters that place their shards by themselves, and commands that ask the cluster.
+    @Suite(.serialized)
+    struct PlannedClusterTests {
+        /// Runs a command that has only the address of one node.
+        @discardableResult
+        private func run(_ words: String..., at node: String = "n1", in cluster: Cluster) async throws -> Finished {
+            try await RunningProcess(words + ["--url", "shardkv://127.0.0.1:\(cluster.port(node))"]).finish()
+        }
+
+        private func map(_ cluster: Cluster) throws -> ShardMap {
+            let connection = try RawConnection.toServer(at: cluster.port("n1"))
+            return try ShardMap(json: connection.call([GetShardMapRequest()])[0].json)
+        }
+
+        /// Waits until the map in force has these nodes, each with shards, and all of them serve.
+        private func waitForNodes(_ names: String..., in cluster: Cluster) async throws {
+            try await eventually("the map has \(names)") {
+                guard let map = try? map(cluster) else { return false }
+                return map.nodeNames == names && names.allSatisfy { !map.shards(of: $0).isEmpty }
+            }
+            let status = try await run("status", "--wait-ready", "60", in: cluster)
+            try #require(status.exitCode == 0, "\(status.text) \(status.errors)\n\(cluster.logs)")
+        }
+
+        @Test func nodesJoinAndADeadOneIsReplaced() async throws {
+            let cluster = try Cluster(nodes: 5, shards: [[1]], starts: false)
+            let registry = cluster.directory.appendingPathComponent("registry").path
+            var servers: [String: RunningProcess] = [:]
+            func start(_ node: String, at place: String) throws {
+                let listen = "127.0.0.1:\(cluster.port(place))"
+                servers[node] = try RunningProcess([
+                    "server", "--registry", registry, "--node", node, "--listen", listen,
+                ])
+            }
+            // One server starts before the policy is there.
+            try start("n1", at: "n1")
+            try await eventually("n1 waits") { servers["n1"]!.errors.contains("waiting for shardkv init") }
+            let words = ["init", "--registry", registry, "--nodes", "3", "--shards", "8"]
+            #expect(try await RunningProcess(words).finish().text.contains("begins when 3 nodes run"))
+            for node in ["n2", "n3"] { try start(node, at: node) }
+            try await waitForNodes("n1", "n2", "n3", in: cluster)
+            #expect(try map(cluster).hashTags)
+            #expect(try await run("set", "k", "v", in: cluster).exitCode == 0)
+            let again = try await RunningProcess(words + ["--replicas", "1"]).finish()
+            #expect(again.exitCode == 0 && again.text.contains("nothing was changed"))
+            #expect(
+                try await run("node", "remove", "n3", in: cluster).errors.contains("2 nodes cannot hold 3 replicas")
+            )
+            #expect(try await run("shardmap", "remove", "n3", in: cluster).errors.contains("the cluster is planned"))
+
+            try start("n4", at: "n4")
+            try await waitForNodes("n1", "n2", "n3", "n4", in: cluster)
+            try await run("policy", "--pause", "1h", "--replace-after", "2s", in: cluster)
+            servers["n2"]!.signal(SIGKILL)
+            try await eventually("the plan tells what waits") {
+                let text = try await run("plan", in: cluster).text
+                return text.contains("6 from n2") && text.contains("the planner is paused")
+            }
+            #expect(try map(cluster).shards(of: "n2").count == 6)
+            try await run("policy", "--resume", in: cluster)
+            try await waitForNodes("n1", "n3", "n4", in: cluster)
+
+            // The name comes back at another address.
+            try await run("policy", "--replace-after", "5s", in: cluster)
+            try start("n2", at: "n5")
+            try await waitForNodes("n1", "n2", "n3", "n4", in: cluster)
+            #expect(try map(cluster).nodes["n2"]?.port == cluster.port("n5"))
+            let removed = try await run("node", "remove", "n3", in: cluster)
+            #expect(try removed.exitCode == 0 && map(cluster).nodes["n3"] == nil, "\(removed.errors)")
+            #expect(try await run("get", "k", at: "n5", in: cluster).text == "v")
+        }
+
+        @Test func aRunningClusterChangesItsModeInBothDirections() async throws {
+            let first = [[1, 2], [1, 2], [1, 2]]
+            let cluster = try Cluster(nodes: 3, shards: first)
+            try await cluster.waitReady()
+            try await cluster.set("k", "v")
+            #expect(try await run("plan", in: cluster).text.contains("2 replicas move: 2 to n3"))
+            #expect(try await run("policy", "--mode", "planned", in: cluster).text.contains("replicas       2"))
+            try await waitForNodes("n1", "n2", "n3", in: cluster)
+            #expect(try !map(cluster).hashTags)
+
+            try cluster.writeMap([[1], [1], [1]])
+            try await eventually("the file is refused") {
+                cluster.server("n1").errors.contains("the cluster is planned")
+            }
+            #expect(try map(cluster).shards(of: "n1").count == 2)
+
+            let back = try await shardkv("policy", "--mode", "file", "--shardmap", cluster.mapPath)
+            #expect(back.exitCode == 0, "\(back.errors)")
+            #expect(try ShardMap(path: cluster.mapPath).shards(of: "n3").count == 2)
+            try cluster.writeMap(first)
+            try await eventually("the file counts again") { try map(cluster).shards(of: "n3").isEmpty }
+            #expect(try await cluster.get("k").text == "v")
+        }
+
+        @Test func anOldFileRaisesNoFalseAlarm() async throws {
+            let cluster = try Cluster(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
+            try await cluster.waitReady()
+            let old = cluster.directory.appendingPathComponent("old.json").path
+            try FileManager.default.copyItem(atPath: cluster.mapPath, toPath: old)
+            // It needs no file.
+            let removed = try await shardkv(
+                "shardmap",
+                "remove",
+                "n3",
+                "--url",
+                "shardkv://127.0.0.1:\(cluster.port("n1"))",
+                currentDirectory: cluster.directory
+            )
+            try #require(removed.exitCode == 0, "\(removed.errors)")
+            cluster.server("n3").signal(SIGTERM)
+            _ = try await cluster.server("n3").finish()
+
+            let status = try await shardkv("status", "--shardmap", old)
+            #expect(status.exitCode == 0 && !status.text.contains("n3"), "\(status.text)")
+            #expect(status.errors.contains("is not the shard map in force"))
+        }
+
+        @Test func checkNamesTheShardsThatOneHostTakesAway() async throws {
+            let nodes = ["a": ("h1", 1), "b": ("h1", 2), "c": ("h2", 1)].mapValues {
+                NodeAddress(host: $0.0, port: $0.1)
+            }
+            let map = try ShardMap(numShards: 2, nodes: nodes, members: [1: ["a", "c"], 2: ["a", "b"]])
+            let result = try await shardkv("shardmap", "check", "-", input: Array(map.json().utf8))
+            #expect(result.exitCode == 0 && result.text.contains("note: shard 2: all replicas are in host h1"))
+        }
+    }
+}

@@ -1,0 +1,22 @@
+import Testing
+
+@testable import ShardKVCommand
+
+@Suite struct PatienceTests {
+    @Test func theTimeCountsFromTheLastProgress() {
+        var patience = Patience(.seconds(10))
+        let start = ContinuousClock.now
+        func isOver(at seconds: Int, served: Int, bytes: UInt64) -> Bool {
+            patience.isOver(
+                progress: CopyProgress(epoch: 1, served: served, bytes: bytes),
+                now: start + .seconds(seconds)
+            )
+        }
+        #expect(!isOver(at: 0, served: 0, bytes: 0))
+        #expect(!isOver(at: 100, served: 0, bytes: 500))
+        #expect(!isOver(at: 200, served: 1, bytes: 50))
+        // The copy has failed, and begins again.
+        #expect(!isOver(at: 205, served: 1, bytes: 0))
+        #expect(isOver(at: 210, served: 1, bytes: 40))
+    }
+}

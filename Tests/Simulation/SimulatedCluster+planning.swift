@@ -1,0 +1,50 @@
+internal import KVNode
+internal import KVRegistry
+package import KVSharding
+
+/// What an operator sees of a planned cluster, and does to it.
+extension SimulatedCluster {
+    private func entry(_ key: String) -> RegistryEntry? { registry.table.entries(since: 0).first { $0.key == key } }
+
+    package var policy: ClusterPolicy? { entry(ClusterPolicy.key).flatMap { ClusterPolicy(json: $0.value) } }
+
+    /// As `shardkv policy` does it.
+    package func setPolicy(_ policy: ClusterPolicy) {
+        repairRegistry()
+        log("policy \(String(decoding: policy.json, as: UTF8.self))")
+        let revision = entry(ClusterPolicy.key)?.revision ?? 0
+        _ = replace([RegistryChange(key: ClusterPolicy.key, expected: revision, value: policy.json)])
+        if let map = entry("map") {
+            _ = replace([RegistryChange(key: map.key, expected: map.revision, value: map.value)])
+        }
+    }
+
+    /// Time passes until the nodes serve one map for a while, with nothing left to do.
+    /// - Returns: what is wrong with the last map.
+    package func bringPlannerToRest() -> [String] {
+        var faults = ["there is no map"]
+        var (revision, quietLeases) = (registry.table.revision, 0)
+        // A node that was dropped more than once waits before it joins again.
+        for _ in 0..<400 where quietLeases < 3 || !faults.isEmpty {
+            run(milliseconds: times.lease)
+            quietLeases = registry.table.revision == revision ? quietLeases + 1 : 0
+            revision = registry.table.revision
+            if let map, let policy { faults = placementFaults(map, policy) }
+        }
+        return quietLeases < 3 ? faults + ["the planner does not come to rest"] : faults
+    }
+
+    private func placementFaults(_ map: ShardMap, _ policy: ClusterPolicy) -> [String] {
+        var faults = map.exposures.map { "\($0.shards.listedShards): \($0.summary)" }
+        if !isSettled(map) { faults.append("not all replicas of the planner's map serve") }
+        let wanted = Set(processes.keys).subtracting(policy.removed)
+        if Set(map.nodes.keys) != wanted { faults.append("the map has \(map.nodeNames), not \(wanted.sorted())") }
+        let uneven = map.shards.filter { map.members(of: $0).count != policy.replicas }
+        if !uneven.isEmpty { faults.append("\(uneven.listedShards): not \(policy.replicas) replicas") }
+        for names in Dictionary(grouping: map.nodeNames, by: { map.zones[$0] }).values {
+            let counts = names.map { map.shards(of: $0).count }
+            if counts.max()! - counts.min()! > 1 { faults.append("\(names) have \(counts) shards") }
+        }
+        return faults.sorted()
+    }
+}
