@@ -88,6 +88,8 @@ package struct Scenario: Sendable {
     package var minMembers: Int?
     /// Nil = the maps of the series place the shards.
     package var planning: Planning?
+    package var hashTags = false
+    package var work: [Work] = []
     package var ablations: Set<Ablation> = []
     package var sickness: Sickness?
     /// Somebody does what `status` advises while the faults last.
@@ -174,6 +176,7 @@ package struct Scenario: Sendable {
         rates.restore = pause(0.15, 300...2000)
         if random.chance(0.5) { minMembers = 1 }
         drawFaultsOfCopies()
+        drawWork()
         if let count = Planning.nodeCount(seed: seed) { addPlanner(nodeCount: count) }
     }
 
@@ -201,6 +204,7 @@ package struct Scenario: Sendable {
         do throws(ShardMapError) {
             return try ShardMap(
                 numShards: owners.count,
+                hashTags: hashTags,
                 minMembers: minMembers,
                 nodes: Dictionary(uniqueKeysWithValues: nodes.map { ($0, NodeAddress(host: $0, port: 1)) }),
                 members: Dictionary(uniqueKeysWithValues: owners.enumerated().map { ($0.offset + 1, $0.element) })
@@ -214,7 +218,8 @@ package struct Scenario: Sendable {
             "seed \(seed), \(milliseconds) ms, lease \(leaseMilliseconds) ms, \(nodes.count) nodes, \(shardCount) shards"
                 + (isLocal ? ", one machine" : "") + (hasDisks ? ", with disks" : "")
                 + (minMembers.map { ", at least \($0) members" } ?? ""),
-            "\(load)", "smallest clients \(smallestClients.sorted { $0.key < $1.key })",
+            "\(load)", "also \(work)\(hashTags ? ", with hash tags" : "")",
+            "smallest clients \(smallestClients.sorted { $0.key < $1.key })",
             "replicating clients \(replicatingClients.sorted())", "\(rates)", "\(network)",
             (standstill.map { "\($0)" } ?? "no standstill") + (hasSmallPages ? ", small pages" : ""),
             "clocks \(clocks.sorted { $0.key < $1.key })",

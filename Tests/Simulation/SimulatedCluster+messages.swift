@@ -48,7 +48,7 @@ extension SimulatedCluster {
         // overtake the answer of what was executed. Only a write's caller repeats it, because a refusal of its only
         // copy means that it has not happened (S5).
         var hasArrived = false
-        transmit(there, mayRepeat: ![.set, .delete, .replicateSet].contains(Request.method)) { [self] in
+        transmit(there, mayRepeat: !Self.writes.contains(Request.method)) { [self] in
             guard lives(connected) else {
                 if !darkMachines.contains(name) { fail(.indeterminate, "the connection to \(name) is lost") }
                 return
@@ -74,6 +74,8 @@ extension SimulatedCluster {
         }
     }
 
+    private static let writes: [Method] = [.set, .delete, .replicateSet, .increment, .touch, .transact, .lock]
+
     private func observe<Request: RequestMessage>(_ request: Request, _ result: Result<Request.Response, RPCError>) {
         switch result {
         case .success(let response):
@@ -81,7 +83,7 @@ extension SimulatedCluster {
             copiedRecords += (response as! GetShardContentsResponse).values.count
         case .failure(let error):
             guard error.reason == .tooOld, let key = (request as? any MutationRequest)?.key else { return }
-            let shard = Int(key.withUnsafeBytes { RoutingHash.fnv1($0) } % UInt32(identity.shardCount)) + 1
+            let shard = key.withUnsafeBytes { identity.routing.shard(of: $0) }
             toldFloors[shard] = max(error.callFloorMilliseconds, toldFloors[shard] ?? 0)
         }
     }

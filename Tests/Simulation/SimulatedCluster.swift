@@ -89,13 +89,14 @@ package final class SimulatedCluster: @unchecked Sendable {
     package init(
         seed: UInt64,
         shardCount: Int,
+        hashTags: Bool = false,
         network: Network = Network(),
         times: ReplicationTimes = ReplicationTimes(),
         isLocal: Bool = false,
         isLogging: Bool = true
     ) {
         random = SeededRandom(seed: seed)
-        identity = ClusterIdentity(name: "simulated", shardCount: shardCount, secret: "secret")
+        identity = ClusterIdentity(name: "simulated", shardCount: shardCount, hashTags: hashTags, secret: "secret")
         self.network = network
         self.times = times
         self.isLocal = isLocal

@@ -43,6 +43,7 @@ package struct SimulatedHistory: Sendable {
         let cluster = SimulatedCluster(
             seed: scenario.seed,
             shardCount: scenario.shardCount,
+            hashTags: scenario.hashTags,
             network: Network(scenario.network),
             times: ReplicationTimes(lease: scenario.leaseMilliseconds),
             isLocal: scenario.isLocal,
@@ -76,7 +77,9 @@ package struct SimulatedHistory: Sendable {
         }
         let load = SimulatedLoad(scenario, cluster, clients)
         let faults = Faults(scenario, cluster)
+        let calls = SimulatedCalls(scenario, cluster)
         load.start()
+        calls.start()
         faults.start()
         copies.start()
         planned?.start()
@@ -92,9 +95,11 @@ package struct SimulatedHistory: Sendable {
         if scenario.sickness != nil { report.faults["sick node"] = 1 }
         if scenario.hasOperator { report.faults["operator, and a lost machine"] = 1 }
         if scenario.unmountMilliseconds != nil { report.faults["start without volumes"] = 1 }
+        calls.stop()
         recover(cluster, load, clients, &report)
         report.failures += copies.failures(report.scenario.lastMap, isSettled: report.replicasAfter > 0)
-        judge(cluster, load, &report)
+        report.failures += calls.finish(report.scenario.lastMap)
+        judge(cluster, load.operations + calls.operations(beside: load.operations), load, &report)
         return report
     }
 
@@ -192,9 +197,9 @@ package struct SimulatedHistory: Sendable {
         }
     }
 
-    private func judge(_ cluster: SimulatedCluster, _ load: SimulatedLoad, _ report: inout Report) {
+    private func judge(_ cluster: SimulatedCluster, _ operations: [Operation], _ load: SimulatedLoad, _ report: inout Report) {
         var history = History()
-        history.operations = load.operations.filter { operation in
+        history.operations = operations.filter { operation in
             guard case .read = operation.action else { return true }
             return !cluster.doubtfulReads.contains { !operation.span.precedes($0) && !$0.precedes(operation.span) }
         }

@@ -1,0 +1,331 @@
+internal import KVCore
+internal import KVHistory
+internal import KVSharding
+internal import KVWire
+
+extension Scenario {
+    /// What a history does beside Gets, Sets and Deletes.
+    package enum Work: Sendable, CaseIterable {
+        case counter, transactions, oldValues, sessions, lock, scan, watch
+    }
+
+    /// Draws from a stream of its own, so that the rest of a seed's scenario does not depend on it.
+    mutating func drawWork() {
+        var random = SeededRandom.stream(11, of: seed)
+        hashTags = random.chance(0.5)
+        if random.chance(0.35) { work = Work.allCases.filter { _ in random.chance(0.5) } }
+    }
+}
+
+/// Callers of counters, transactions, sessions, locks and scans. They know no shards, and ask any node.
+final class SimulatedCalls {
+    private enum End {
+        case done(MutationResponse)
+        case unknown
+        /// It certainly did not happen.
+        case failed
+    }
+
+    private static let longLife: Int64 = 100_000_000
+
+    private let scenario: Scenario
+    private let cluster: SimulatedCluster
+    private let watchers: [SimulatedWatcher]
+    private let startedAt: UInt64
+    private var random: SeededRandom
+    private var isStopped = false
+    private var underWay = 0
+    private var lastName = 0
+    private var history = CallHistory()
+    /// Those of old values and value conditions, for the checker of Sets.
+    private var operations: [Operation] = []
+    private var lastSeen: [UInt8] = []
+    private var counter: Int64 = 0
+    /// The keys that a scan must show, and when their Sets began.
+    private var lastingKeys: [(key: [UInt8], begin: UInt64)] = []
+
+    init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
+        self.scenario = scenario
+        self.cluster = cluster
+        startedAt = cluster.awake
+        random = SeededRandom.stream(12, of: scenario.seed)
+        watchers = scenario.work.contains(.watch) ? [SimulatedWatcher(scenario, cluster)] : []
+    }
+
+    func start() {
+        for watcher in watchers { watcher.poll() }
+        for work in scenario.work {
+            switch work {
+            case .counter: for _ in 1...2 { loop { self.increment(by: Int64(self.random.number(1...9)), $0) } }
+            case .transactions: loop(transfer)
+            case .oldValues: for _ in 1...2 { loop(swap) }
+            case .sessions: loop(session)
+            case .lock: for _ in 1...3 { loop { self.lock(ticket: 0, $0) } }
+            case .scan: loop(scan)
+            case .watch: break
+            }
+        }
+    }
+
+    /// Lets the calls end that are under way. The watchers go on.
+    func stop() {
+        isStopped = true
+        _ = cluster.run(atMost: 10_000) { underWay == 0 }
+    }
+
+    /// All is well again. Reads the sums, and compares the watchers' copies with the store.
+    /// - Returns: what is wrong.
+    func finish(_ map: ShardMap) -> [String] {
+        if scenario.work.contains(.counter) { increment(by: 0) {} }
+        if scenario.work.contains(.transactions) { transfer {} }
+        stop()
+        return history.violations(losses: cluster.losses) + watchers.flatMap { $0.finish(map) }
+    }
+
+    /// What the checker of Sets can judge, beside these operations of the load.
+    func operations(beside load: [Operation]) -> [Operation] {
+        // A call that meets a loss may be executed twice, and tells only what its second execution found.
+        let own = operations.map { operation in
+            guard case .write(let value, _) = operation.action,
+                cluster.losses.contains(where: { $0.overlaps(operation.span) })
+            else { return operation }
+            var operation = operation
+            operation.action = .write(value, .none)
+            if operation.outcome == .failed { operation.outcome = .unknown }
+            return operation
+        }
+        return own + watchers.flatMap { $0.reads(of: load) }
+    }
+
+    private func loop(_ work: @escaping (@escaping () -> Void) -> Void) {
+        let rest = scenario.rest(after: cluster.awake - startedAt)
+        cluster.after(rest + UInt64(random.number(0...200))) { [self] in if !isStopped { work { self.loop(work) } } }
+    }
+
+    private func newName(_ kind: String) -> [UInt8] {
+        lastName += 1
+        return Array("\(kind)\(lastName)".utf8)
+    }
+
+    // MARK: The work
+
+    private func increment(by amount: Int64, _ done: @escaping () -> Void) {
+        let limit = random.chance(0.3) ? counter + Int64(random.number(0...9)) : nil
+        write(IncrementRequest(key: Array("{n}counter".utf8), amount: amount, limit: limit)) { [self] end, span in
+            defer { done() }
+            var outcome = CallHistory.Increment.Outcome.unknown
+            if case .failed = end { return }
+            if case .done(let response) = end {
+                counter = response.counter
+                outcome =
+                    response.isConditionFailed
+                    ? .refused(counter: counter) : .added(counter: counter, version: response.version.rawValue)
+            }
+            history.increments.append(.init(amount: amount, limit: limit, outcome, span))
+        }
+    }
+
+    /// Moves amounts between three accounts, whose sum stays 0.
+    private func transfer(_ done: @escaping () -> Void) {
+        let keys = accounts
+        let amount = Int64(random.number(1...1000))
+        let moves = zip(keys, [amount, 2 * amount, -3 * amount]).map {
+            TransactRequest.Operation(request: .increment(IncrementRequest(key: $0, amount: $1)))
+        }
+        let request = TransactRequest(checks: [.init(key: keys[0], condition: .present)], then: moves, otherwise: moves)
+        write(request) { [self] end, span in
+            defer { done() }
+            guard case .done(let response) = end else { return }
+            let (counters, found) = (response.results.map(\.counter), response.results.map(\.wasFound))
+            if counters.reduce(0, +) == 0, found == keys.map({ _ in !response.isConditionFailed }) { return }
+            let text = "a transaction is not whole: accounts \(counters), found \(found)"
+            history.doubts.append(.init(text, Span(0, span.end), needsOlderRecords: true))
+        }
+    }
+
+    /// Three keys of one shard: by their tag, or by chance.
+    private lazy var accounts: [[UInt8]] = {
+        let keys = (0...).lazy.map { Array("{bank}\($0)".utf8) }
+        let shardCount = UInt32(scenario.hashTags ? 1 : scenario.shardCount)
+        return Array(keys.filter { $0.withUnsafeBytes(RoutingHash.fnv1) % shardCount == 0 }.prefix(3))
+    }()
+
+    /// Sets and Deletes that return the old value, some with a condition on it, and Gets that touch.
+    private func swap(_ done: @escaping () -> Void) {
+        let (key, value) = (Array("swapped".utf8), random.chance(0.8) ? newName("s") : nil)
+        let expected = random.chance(0.4) && !lastSeen.isEmpty ? lastSeen : nil
+        let isTouch = random.chance(0.2)
+        func ended(_ end: End, _ span: Span) {
+            defer { done() }
+            let condition = expected.map(Operation.Condition.value) ?? .none
+            var operation = Operation(client: "swapper", key: key, action: .write(value, condition), span: span)
+            switch end {
+            case .failed: return
+            case .unknown:
+                if isTouch { return }
+                (operation.outcome, operation.span.end) = (.unknown, Span.never)
+            case .done(let response):
+                let old = response.wasFound ? response.value : nil
+                if !isTouch, let expected, response.isConditionFailed == (old == expected) {
+                    history.doubts.append(.init("a condition on the value \(expected) met \(old ?? [])", Span(0, 0)))
+                }
+                if isTouch || response.isConditionFailed {
+                    operation.action = .read(old)
+                    lastSeen = old ?? []
+                    var failed = operation
+                    (failed.action, failed.outcome) = (.write(value, condition), .failed)
+                    if !isTouch { operations.append(failed) }
+                } else {
+                    operation.action = .write(value, old.map(Operation.Condition.value) ?? .absent)
+                    lastSeen = value ?? []
+                }
+            }
+            operations.append(operation)
+        }
+        let condition = expected.map(WriteCondition.value)
+        if isTouch { return write(TouchRequest(key: key, withValue: true, ttlMilliseconds: Self.longLife), ended) }
+        guard let value else { return write(DeleteRequest(key: key, condition: condition, withOldValue: true), ended) }
+        write(SetRequest(key: key, value: value, condition: condition, withOldValue: true), ended)
+    }
+
+    /// A short session is changed, renewed and ended. Each step begins only if the one before is done.
+    private func session(_ done: @escaping () -> Void) {
+        let (key, begin) = (newName("session"), cluster.instant())
+        func step(_ request: some MutationRequest, _ next: @escaping (MutationResponse) -> Void) {
+            write(request) { end, _ in if case .done(let response) = end { next(response) } else { done() } }
+        }
+        func expect(_ holds: Bool, _ text: String) {
+            if !holds { history.doubts.append(.init(text, Span(begin, cluster.instant()))) }
+        }
+        let get = TransactRequest.Operation(request: .get(GetRequest(key: key)))
+        let change = SetRequest(key: key, value: [2], condition: .present, keepTTL: true)
+        let touch = TouchRequest(key: key, ttlMilliseconds: Self.longLife)
+        step(SetRequest(key: key, value: [1], ttlMilliseconds: Int64(random.number(5...500)))) { _ in
+            let operations = [.init(request: .set(change)), get, .init(request: .touch(touch)), get]
+            step(TransactRequest(then: operations)) { response in
+                let (kept, renewed) = (response.results[1], response.results[3])
+                expect(!kept.wasFound || 1...1_000_000 ~= kept.ttlMillisecondsRemaining, "a Set lost a time to live")
+                expect(renewed.wasFound == kept.wasFound, "a Touch changed whether a key has a value")
+                expect(!kept.wasFound || renewed.ttlMillisecondsRemaining > 1_000_000, "a Touch renewed nothing")
+                step(DeleteRequest(key: key)) { deleted in
+                    expect(deleted.wasFound == renewed.wasFound, "a Delete is wrong about a renewed session")
+                    step(touch) { touched in
+                        expect(!touched.wasFound, "a Touch revived a session")
+                        done()
+                    }
+                }
+            }
+        }
+    }
+
+    private func lock(ticket: UInt64, _ done: @escaping () -> Void) {
+        let (key, owner, life) = (Array("{n}lock".utf8), newName("owner"), random.number(50...1000))
+        let wait = random.chance(0.2) ? 0 : random.number(1...1500)
+        let request = LockRequest(
+            key: key,
+            owner: owner,
+            ttlMilliseconds: Int64(life),
+            waitMilliseconds: wait,
+            ticket: ticket
+        )
+        write(request) { [self] end, span in
+            guard case .done(let response) = end else { return done() }
+            if response.isConditionFailed {
+                return wait == 0 || isStopped ? done() : lock(ticket: response.ticket, done)
+            }
+            // Clocks drift, and count whole milliseconds.
+            let until = span.begin + UInt64(life * 950 - 5000)
+            let index = history.turns.count
+            history.turns.append(.init(token: response.version.rawValue, call: span, until: until))
+            if random.chance(0.1) { return done() }
+            cluster.after(UInt64(random.number(0...100))) { [self] in
+                history.turns[index].until = min(until, cluster.instant())
+                write(DeleteRequest(key: key, condition: .value(owner))) { _, _ in done() }
+            }
+        }
+    }
+
+    /// Adds a key that stays, and then lists them all, in small pages.
+    private func scan(_ done: @escaping () -> Void) {
+        let prefix = Array((scenario.seed % 2 == 0 ? "{p}" : "p").utf8)
+        let key = prefix + newName("")
+        write(SetRequest(key: key, value: key)) { [self] end, span in
+            if case .done = end { lastingKeys.append((key, span.begin)) }
+            var missing = lastingKeys
+            let size = random.chance(0.3) ? 1 : 100
+            func page(_ token: [UInt8]) {
+                if isStopped { return done() }
+                let request = ScanRequest(prefix: prefix, pageToken: token, maxPageBytes: size)
+                send(request, timeoutMilliseconds: 1000) { [self] result in
+                    guard case .success(let response) = result else { return cluster.after(50) { page(token) } }
+                    missing.removeAll { key, _ in response.items.contains { $0.key == key && $0.value == key } }
+                    guard response.nextPageToken.isEmpty else { return page(response.nextPageToken) }
+                    for (key, begin) in missing {
+                        let text = "a scan lacks \(String(decoding: key, as: UTF8.self))"
+                        history.doubts.append(.init(text, Span(begin, cluster.instant())))
+                    }
+                    cluster.after(200, done)
+                }
+            }
+            page([])
+        }
+    }
+
+    // MARK: Calls
+
+    /// Sends the same call until it is answered (S5).
+    private func write<Request: MutationRequest>(_ request: Request, _ done: @escaping (End, Span) -> Void) {
+        let (begin, deadline) = (cluster.instant(), cluster.now + 3000)
+        var (request, isInDoubt, attempts) = (request, false, UInt64(0))
+        func name(began: UInt64) { request.call = CallID(client: random.next() | 1, number: 0, firstOpen: 0, began: began) }
+        func end(_ end: End) {
+            underWay -= 1
+            cluster.log("\(request): \(end)")
+            done(end, Span(begin, cluster.instant()))
+        }
+        func ask() {
+            guard cluster.now < deadline else { return end(isInDoubt ? .unknown : .failed) }
+            send(request, timeoutMilliseconds: min(deadline - cluster.now, 1000)) { [self] result in
+                switch result {
+                case .success(let response): end(.done(response))
+                case .failure(let error):
+                    if error.code == .deadlineExceeded || error.reason == .indeterminate { isInDoubt = true }
+                    if error.code == .unknown || isInDoubt && error.reason == .tooOld { return end(.unknown) }
+                    if error.code == .invalidArgument { history.doubts.append(.init("\(error)", Span(0, 0))) }
+                    if error.reason == .tooOld {
+                        name(began: max(error.serverTimeMilliseconds, error.callFloorMilliseconds + 1))
+                    }
+                    attempts += 1
+                    cluster.after(min(200, 2 * attempts * attempts), ask)
+                }
+            }
+        }
+        name(began: cluster.wall("caller"))
+        underWay += 1
+        ask()
+    }
+
+    private func send<Request: RequestMessage>(
+        _ request: Request,
+        timeoutMilliseconds: UInt64,
+        _ done: @escaping (Result<Request.Response, RPCError>) -> Void
+    ) {
+        cluster.send(
+            request,
+            from: "caller",
+            to: scenario.nodes.randomElement(using: &random)!,
+            isRouted: random.chance(0.7),
+            timeoutMilliseconds: timeoutMilliseconds,
+            done
+        )
+    }
+}
+
+extension Scenario {
+    /// What is left of the standstill, so many milliseconds after the faults began.
+    func rest(after elapsed: UInt64) -> UInt64 {
+        guard let standstill, elapsed >= standstill.startMilliseconds else { return 0 }
+        let end = standstill.startMilliseconds + standstill.milliseconds
+        return end - min(end, elapsed)
+    }
+}

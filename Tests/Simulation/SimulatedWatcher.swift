@@ -1,0 +1,106 @@
+internal import KVCore
+internal import KVHistory
+internal import KVSharding
+internal import KVWire
+
+/// Keeps a copy of the load's keys, or of one of them, as a generated stub would: it only sends its cursor back.
+final class SimulatedWatcher {
+    private let scenario: Scenario
+    private let cluster: SimulatedCluster
+    private let startedAt: UInt64
+    private var random: SeededRandom
+    private var request: WatchRequest
+    private var node: String
+    /// How likely it is to ask another node next, and its longest pause.
+    private let hopChance: Double
+    private let pauseMilliseconds: Int
+    /// It sleeps through a standstill, and so outlasts the tombstones.
+    private let sleeps: Bool
+    private var copy: [[UInt8]: WatchResponse.Change] = [:]
+    /// The values that it was told of, and when.
+    private var told: [(change: WatchResponse.Change, at: UInt64)] = []
+    private var faults: [String] = []
+
+    init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
+        self.scenario = scenario
+        self.cluster = cluster
+        startedAt = cluster.awake
+        random = SeededRandom.stream(13, of: scenario.seed)
+        let isPrefix = random.chance(0.75)
+        request = WatchRequest(key: Array((isPrefix ? "k" : "k0").utf8), isPrefix: isPrefix, withExisting: true)
+        node = scenario.nodes.randomElement(using: &random)!
+        hopChance = [0, 0.1, 1].randomElement(using: &random)!
+        pauseMilliseconds = [5, 50, 500].randomElement(using: &random)!
+        sleeps = random.chance(0.5)
+    }
+
+    func poll() {
+        if random.chance(hopChance) { node = scenario.nodes.randomElement(using: &random)! }
+        request.waitMilliseconds = random.number(1...2000)
+        let timeout = UInt64(request.waitMilliseconds + 1000)
+        cluster.send(request, from: "watcher", to: node, timeoutMilliseconds: timeout) { [self] result in
+            var pause = UInt64(random.number(0...pauseMilliseconds))
+            if case .success(let response) = result {
+                take(response)
+            } else {
+                node = scenario.nodes.randomElement(using: &random)!
+                pause += 20
+            }
+            cluster.after(pause + (sleeps ? scenario.rest(after: cluster.awake - startedAt) : 0), poll)
+        }
+    }
+
+    private func take(_ response: WatchResponse) {
+        request.cursor = response.cursor
+        if response.beginAgain {
+            cluster.log("the watcher begins again")
+            copy = [:]
+        }
+        for var change in response.changes {
+            change.value = Contents.summary(of: change.value)
+            let name = String(decoding: change.key, as: UTF8.self)
+            cluster.log("\(node) tells the watcher of \(name) at \(change.version)\(change.deleted ? ", deleted" : "")")
+            if let known = copy[change.key], known.version > change.version {
+                faults.append("a watcher is told of \(name) at \(change.version) after \(known.version)")
+            }
+            copy[change.key] = change
+            if !change.deleted { told.append((change, cluster.instant())) }
+        }
+    }
+
+    /// Only committed values are reported: each is a read between the begin of its Set and the report.
+    func reads(of load: [Operation]) -> [Operation] {
+        var begins: [[UInt8]: UInt64] = [:]
+        for operation in load {
+            if case .write(let value?, _) = operation.action { begins[value] = operation.span.begin }
+        }
+        return told.compactMap { change, time in
+            let span = Span(begins[change.value] ?? 0, time)
+            if cluster.losses.contains(where: { $0.overlaps(span) }) { return nil }
+            let version = change.version.rawValue
+            return Operation(client: "watcher", key: change.key, action: .read(change.value), span: span, version: version)
+        }
+    }
+
+    /// The copy comes to equal the store.
+    func finish(_ map: ShardMap) -> [String] {
+        var (stored, copied) = ([[UInt8]: Version](), [[UInt8]: Version]())
+        for _ in 1...60 {
+            guard cluster.run(atMost: 200 * scenario.leaseMilliseconds, until: { cluster.isSettled(map) }) else {
+                return faults
+            }
+            stored = [:]
+            for shard in map.shards {
+                let values = cluster.contents(of: shard, on: map.members(of: shard)[0])
+                stored.merge(values.filter { request.isPrefix ? $0.key.starts(with: request.key) : $0.key == request.key }) {
+                    $1
+                }
+            }
+            copied = copy.filter { !$1.deleted && $1.ttlMillisecondsRemaining == 0 }.mapValues(\.version)
+            if copied == stored { return faults }
+            cluster.run(milliseconds: 250)
+        }
+        let keys = Set(stored.keys).union(copied.keys).filter { stored[$0] != copied[$0] }
+        return faults + ["a watcher's copy differs in \(keys.map { String(decoding: $0, as: UTF8.self) }.sorted())"]
+    }
+}
