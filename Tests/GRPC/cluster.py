@@ -95,6 +95,10 @@ class SecureCluster(Cluster):
         self._environment |= {"SHARDKV_TLS_CA": str(self.certificates / "ca.pem")}
         self._environment |= {"SHARDKV_TOKEN": self.tokens["read,write"]}
 
+    def revoke(self, name: str) -> None:
+        lines = self._tokens.read_text().splitlines(keepends=True)
+        self._tokens.write_text("".join(line for line in lines if not line.startswith(name + " ")))
+
     def _make_token(self, permissions: str) -> str:
         line = [PROGRAM, "token", permissions.replace(",", "-"), "--allow", permissions, "--file", self._tokens]
         return subprocess.run(line, check=True, capture_output=True, text=True).stdout.strip()

@@ -152,11 +152,11 @@ extension Server {
     @Test func aNodeWithoutALeaseAsksThePrimary() throws {
         let replicas = Replicas(shardCount: 4)
         for shard in 2...4 { replicas.n2.setLease(false, of: shard) }
-        let watch = Watch("k", at: replicas.n2)
-        replicas.settle()
-        try watch.next()
+        let watch = Watch("k", withExisting: true, at: replicas.n2)
         #expect(replicas.n2.world.takeSent().map(\.method) == [.watch])
-        // That request is lost, and its node hangs. The shard that has a lease goes on.
+        // That request gets no answer. The shard that has a lease goes on.
+        replicas.pass(milliseconds: 200)
+        try watch.next()
         let (near, far) = (replicas.n1.key(shard: 1), replicas.n1.key(shard: 3))
         replicas.store(far, [49])
         replicas.store(near, [49])

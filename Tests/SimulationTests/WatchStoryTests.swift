@@ -1,0 +1,37 @@
+import KVCore
+import KVNode
+import KVWire
+import Simulation
+import Testing
+
+/// What a watcher would be told without a rule.
+@Suite struct WatchStoryTests {
+    private func poll(_ cursor: [UInt8], _ cluster: SimulatedCluster) throws -> WatchResponse {
+        var answer: Result<WatchResponse, RPCError>?
+        let request = WatchRequest(key: Array("k".utf8), isPrefix: true, cursor: cursor, waitMilliseconds: 50)
+        cluster.send(request, from: "client", to: "n1", timeoutMilliseconds: 3000) { answer = $0 }
+        _ = cluster.run(atMost: 4000) { answer != nil }
+        return try #require(answer).get()
+    }
+
+    /// W2.
+    @Test(arguments: [false, true]) func aChangeWaitsForItsCommit(isRuleOff: Bool) throws {
+        let (cluster, _) = try makeCluster([["n1", "n2", "n3"]]) { $0.ablations = isRuleOff ? [.holdWatch] : [] }
+        #expect(cluster.set("other", "value", on: "n1") == "done")
+        let cursor = try poll([], cluster).cursor
+        cluster.network.holds = { $0.method == .store }
+        cluster.send(SetRequest(key: Array("key".utf8)), from: "client", to: "n1", timeoutMilliseconds: 3000) { _ in }
+        #expect(try poll(cursor, cluster).changes.count == (isRuleOff ? 1 : 0))
+    }
+
+    /// W3.
+    @Test(arguments: [false, true]) func aDeleteIsNotLeftOutSilently(isRuleOff: Bool) throws {
+        let (cluster, _) = try makeCluster([["n1"]], ["n1"]) { $0.ablations = isRuleOff ? [.watchHorizon] : [] }
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+        let cursor = try poll([], cluster).cursor
+        #expect(cluster.delete("key", on: "n1") == "done")
+        cluster.run(milliseconds: 120_000)
+        let response = try poll(cursor, cluster)
+        #expect(response.changes.isEmpty && response.beginAgain == !isRuleOff)
+    }
+}
