@@ -40,7 +40,7 @@ final class Watcher: Waiter {
         let address: ReplyAddress
         /// When it is answered without a change.
         let waitEnd: MonotonicTime
-        /// Until when it waits for the shards that have not been heard. Otherwise busy shards could starve the others.
+        /// Until when a new watcher waits for the first word of each shard, so that busy shards starve no others.
         let graceEnd: MonotonicTime
         let latestEnd: MonotonicTime
     }
@@ -104,7 +104,7 @@ final class Watcher: Waiter {
         poll = Poll(
             address: room.handler.address(of: frame),
             waitEnd: min(now + wait, latestEnd),
-            graceEnd: min(now + node.times.heartbeat, latestEnd),
+            graceEnd: min(beganAt + node.times.heartbeat, latestEnd),
             latestEnd: latestEnd
         )
         (partsLeft, needsRound) = (0, true)
