@@ -1,5 +1,6 @@
 import KVCore
 import KVNode
+import KVSharding
 import KVWire
 import Simulation
 import Testing
@@ -17,10 +18,12 @@ import Testing
     /// W2.
     @Test(arguments: [false, true]) func aChangeWaitsForItsCommit(isRuleOff: Bool) throws {
         let (cluster, _) = try makeCluster([["n1", "n2", "n3"]]) { $0.ablations = isRuleOff ? [.holdWatch] : [] }
-        #expect(cluster.set("other", "value", on: "n1") == "done")
+        #expect(cluster.run(atMost: 20_000) { cluster.view(of: 1)?.primary?.node == "n1" })
+        cluster.run(milliseconds: 1000)
         let cursor = try poll([], cluster).cursor
         cluster.network.holds = { $0.method == .store }
         cluster.send(SetRequest(key: Array("key".utf8)), from: "client", to: "n1", timeoutMilliseconds: 3000) { _ in }
+        cluster.run(milliseconds: 20)
         #expect(try poll(cursor, cluster).changes.count == (isRuleOff ? 1 : 0))
     }
 
