@@ -135,7 +135,8 @@ final class Forwarder: Sendable {
     /// L3: gives a lock up that was taken for a caller that has left. That caller must not be able to repeat the call,
     /// because it would hear that it has the lock.
     private func release(_ key: [UInt8], after response: MutationResponse, _ caller: Caller) -> Bool {
-        guard !response.isConditionFailed, !response.wasFound, caller.connection?.hasEnded.load(ordering: .relaxed) == true
+        guard !response.isConditionFailed, !response.wasFound,
+            caller.connection?.hasEnded.load(ordering: .relaxed) == true
         else { return false }
         send(DeleteRequest(key: key, condition: .version(response.version)), caller) { _, _ in }
         return true

@@ -117,7 +117,13 @@ extension ProcessTests {
             try await cluster.waitReady()
             let connections = try (0..<4).map { _ in try RawConnection.toServer(at: cluster.port("n1")) }
             func lock(_ owner: UInt8) -> LockRequest {
-                LockRequest(key: [1], owner: [owner], ttlMilliseconds: 600_000, waitMilliseconds: 10_000, ticket: UInt64(owner))
+                LockRequest(
+                    key: [1],
+                    owner: [owner],
+                    ttlMilliseconds: 600_000,
+                    waitMilliseconds: 10_000,
+                    ticket: UInt64(owner)
+                )
             }
             #expect(try !connections[0].call([lock(1)])[0].isConditionFailed)
             connections[1].send(RawConnection.frames([lock(2)]))

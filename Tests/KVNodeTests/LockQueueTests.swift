@@ -54,7 +54,8 @@ import Testing
 
     @Test func aNewcomerDoesNotPassAWaiter() {
         _ = (send(request(1)), send(request(2)))
-        let together = Server.frame(.delete, 900, DeleteRequest(key: [1]).encoded())
+        let together =
+            Server.frame(.delete, 900, DeleteRequest(key: [1]).encoded())
             + Server.frame(.lock, 901, request(3, wait: 0).encoded())
         n1.run(together)
         replicas.settle()
@@ -110,7 +111,10 @@ import Testing
 
     @Test func anotherNodeWaitsForItsCaller() {
         _ = send(request(1))
-        let waiter = send(LockRequest(key: [1], owner: [2], ttlMilliseconds: 9000, waitMilliseconds: 5000), to: replicas.n2)
+        let waiter = send(
+            LockRequest(key: [1], owner: [2], ttlMilliseconds: 9000, waitMilliseconds: 5000),
+            to: replicas.n2
+        )
         #expect(waiter.isWaiting)
         release()
         #expect(waiter.response?.isConditionFailed == false && owner == 2)
@@ -118,7 +122,10 @@ import Testing
 
     @Test func anotherNodeReleasesALockThatItsCallerNeverHearsOf() {
         _ = send(request(1))
-        let waiter = send(LockRequest(key: [1], owner: [2], ttlMilliseconds: 9000, waitMilliseconds: 5000), to: replicas.n2)
+        let waiter = send(
+            LockRequest(key: [1], owner: [2], ttlMilliseconds: 9000, waitMilliseconds: 5000),
+            to: replicas.n2
+        )
         replicas.n2.handler.cancel(waiter.requestID, of: 1)
         replicas.settle()
         release()

@@ -277,7 +277,9 @@ final class SimulatedCalls {
     private func write<Request: MutationRequest>(_ request: Request, _ done: @escaping (End, Span) -> Void) {
         let (begin, deadline) = (cluster.instant(), cluster.now + 3000)
         var (request, isInDoubt, attempts) = (request, false, UInt64(0))
-        func name(began: UInt64) { request.call = CallID(client: random.next() | 1, number: 0, firstOpen: 0, began: began) }
+        func name(began: UInt64) {
+            request.call = CallID(client: random.next() | 1, number: 0, firstOpen: 0, began: began)
+        }
         func end(_ end: End) {
             underWay -= 1
             cluster.log("\(request): \(end)")

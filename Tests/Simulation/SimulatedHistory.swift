@@ -197,7 +197,12 @@ package struct SimulatedHistory: Sendable {
         }
     }
 
-    private func judge(_ cluster: SimulatedCluster, _ operations: [Operation], _ load: SimulatedLoad, _ report: inout Report) {
+    private func judge(
+        _ cluster: SimulatedCluster,
+        _ operations: [Operation],
+        _ load: SimulatedLoad,
+        _ report: inout Report
+    ) {
         var history = History()
         history.operations = operations.filter { operation in
             guard case .read = operation.action else { return true }

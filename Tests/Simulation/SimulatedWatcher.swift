@@ -78,7 +78,13 @@ final class SimulatedWatcher {
             let span = Span(begins[change.value] ?? 0, time)
             if cluster.losses.contains(where: { $0.overlaps(span) }) { return nil }
             let version = change.version.rawValue
-            return Operation(client: "watcher", key: change.key, action: .read(change.value), span: span, version: version)
+            return Operation(
+                client: "watcher",
+                key: change.key,
+                action: .read(change.value),
+                span: span,
+                version: version
+            )
         }
     }
 
@@ -92,7 +98,9 @@ final class SimulatedWatcher {
             stored = [:]
             for shard in map.shards {
                 let values = cluster.contents(of: shard, on: map.members(of: shard)[0])
-                stored.merge(values.filter { request.isPrefix ? $0.key.starts(with: request.key) : $0.key == request.key }) {
+                stored.merge(
+                    values.filter { request.isPrefix ? $0.key.starts(with: request.key) : $0.key == request.key }
+                ) {
                     $1
                 }
             }

@@ -7,7 +7,8 @@ extension NodeHandler {
     func watch(_ frame: RequestFrame, now: MonotonicTime) throws(RPCError) {
         let request = try WatchRequest(decoding: frame.payload)
         let shards = try shards(of: request.key, isPrefix: request.isPrefix, for: .watch)
-        let check = UInt32(truncatingIfNeeded: request.key.withUnsafeBytes(RoutingHash.fingerprint))
+        let check =
+            UInt32(truncatingIfNeeded: request.key.withUnsafeBytes(RoutingHash.fingerprint))
             ^ (request.isPrefix ? 1 : 0)
         let room = waitingRoom
         let cursor = try cursor(of: request, check: check, shards: shards)
@@ -16,7 +17,9 @@ extension NodeHandler {
             room.remove(resting)
             watcher = nil
         }
-        guard watcher != nil || room.interests.hasRoomForWaiter else { throw Refusal.tooManyWaiters.error(method: .watch, node: node) }
+        guard watcher != nil || room.interests.hasRoomForWaiter else {
+            throw Refusal.tooManyWaiters.error(method: .watch, node: node)
+        }
         let interest = room.interests.interest(in: request.key, isPrefix: request.isPrefix, shards: shards, now: now)
         (watcher ?? Watcher(cursor, of: interest, check: check, in: room, now: now))
             .begin(request, frame, of: interest, now: now)

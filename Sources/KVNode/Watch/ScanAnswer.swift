@@ -31,7 +31,8 @@ extension NodeHandler {
     func scan(_ frame: RequestFrame, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
         var request = try ScanRequest(decoding: frame.payload)
         let shards = try shards(of: request.prefix, isPrefix: true, for: .scan)
-        guard var token = request.pageToken.isEmpty ? ScanToken(shard: shards.lowerBound) : ScanToken(request.pageToken),
+        guard
+            var token = request.pageToken.isEmpty ? ScanToken(shard: shards.lowerBound) : ScanToken(request.pageToken),
             shards.contains(token.shard)
         else {
             throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page, with its prefix")
@@ -177,7 +178,10 @@ final class ScanAnswer: LongAnswer {
         ScanResponse.Item(
             key: Array(record.key),
             value: request.keysOnly ? [] : Array(record.value),
-            ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: now.milliseconds),
+            ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(
+                deadline: record.expiresAt,
+                now: now.milliseconds
+            ),
             version: record.version,
             valueBytes: record.value.count
         )

@@ -99,7 +99,8 @@ final class Watcher: Waiter {
         self.interest = interest
         issued = request.cursor
         let asked = UInt64(clamping: request.waitMilliseconds)
-        let wait = request.cursor.isEmpty || !hasBegun ? 0 : asked == 0 ? Self.longestWait : min(asked, Self.longestWait)
+        let wait =
+            request.cursor.isEmpty || !hasBegun ? 0 : asked == 0 ? Self.longestWait : min(asked, Self.longestWait)
         let latestEnd = min(WaitingRoom.latestEnd(of: frame, now: now), now + Self.longestWait)
         poll = Poll(
             address: room.handler.address(of: frame),
