@@ -11,6 +11,7 @@ final class LockedProgram: Sendable {
     private let hasOwnGroup = !StandardStream.input.isTerminal
     /// The argument for `kill`, while the program runs.
     private let target = Mutex<pid_t?>(nil)
+    private static let stopSignals: [Int32] = [SIGTSTP, SIGTTIN, SIGTTOU]
 
     init(_ arguments: [[UInt8]], grace: Duration) {
         self.arguments = arguments
@@ -31,6 +32,8 @@ final class LockedProgram: Sendable {
     /// - Returns: its exit code, or 128 and the number of the signal that ended it.
     func run(environment: [String: String]) async throws(CommandFailure) -> Int32 {
         if Task.isCancelled { throw CommandFailure("the command was not started") }
+        // Ctrl-Z would stop the renewals, and leave a program in another group running.
+        if hasOwnGroup { for number in Self.stopSignals { signal(number, SIG_IGN) } }
         let process = try target.withLock { target throws(CommandFailure) in
             let process = try Self.spawn(arguments, environment: environment, hasOwnGroup: hasOwnGroup)
             target = hasOwnGroup ? -process : process
@@ -97,7 +100,7 @@ final class LockedProgram: Sendable {
         var signals = sigset_t()
         sigemptyset(&signals)
         posix_spawnattr_setsigmask(&attributes, &signals)
-        for number in [SIGINT, SIGTERM, SIGHUP, SIGPIPE] { sigaddset(&signals, number) }
+        for number in [SIGINT, SIGTERM, SIGHUP, SIGPIPE] + stopSignals { sigaddset(&signals, number) }
         posix_spawnattr_setsigdefault(&attributes, &signals)
         let flags = POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | (hasOwnGroup ? POSIX_SPAWN_SETPGROUP : 0)
         posix_spawnattr_setflags(&attributes, Int16(flags))
