@@ -11,7 +11,7 @@ struct LockCommand: AsyncParsableCommand {
         usage: "shardkv lock <name> [--ttl <ttl>] [--wait <wait>] [<options>] -- <command> …",
         discussion: """
             It waits for its turn, renews the lock while the command runs, and releases it. The command finds the fencing \
-            token in SHARDKV_LOCK_TOKEN. If the lock is lost, the command gets SIGTERM, and SIGKILL a tenth of the TTL \
+            token in SHARDKV_LOCK_TOKEN. If the lock is lost, the command gets SIGTERM, and SIGKILL 5 % of the TTL \
             later. If shardkv is killed, so is the command. These signals also reach the command's children, unless \
             standard input is a terminal.
 
@@ -47,7 +47,8 @@ struct LockCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let program = LockedProgram(command.map(RawArgument.bytes), grace: ttl / 10)
+        // The holder gives up a tenth of the TTL early, and the command must be gone before that is over.
+        let program = LockedProgram(command.map(RawArgument.bytes), grace: ttl / 20)
         let work = Task { [self] in try await hold(for: program) }
         let interruption = Atomic<Int32>(0)
         // A signal that is ignored, as under nohup, stays so.
