@@ -32,6 +32,8 @@ final class LockedProgram: Sendable {
     /// - Returns: its exit code, or 128 and the number of the signal that ended it.
     func run(environment: [String: String]) async throws(CommandFailure) -> Int32 {
         if Task.isCancelled { throw CommandFailure("the command was not started") }
+        // If the parent has left this signal ignored, the system keeps no exit codes.
+        signal(SIGCHLD, SIG_DFL)
         // Ctrl-Z would stop the renewals, and leave a program in another group running.
         if hasOwnGroup { for number in Self.stopSignals { signal(number, SIG_IGN) } }
         let process = try target.withLock { target throws(CommandFailure) in
