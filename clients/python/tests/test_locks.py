@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
 
 import pytest
 from fakes import WRITES, Answer, FakeCluster, Refusal, Request, always, eventually, patient, then_store
@@ -97,15 +96,17 @@ async def test_a_thread_that_cannot_renew_is_told_while_the_call_hangs(cluster: 
         await asyncio.to_thread(hold)
 
 
+@pytest.mark.parametrize("clock", ["monotonic", "uptime"])
 async def test_a_holder_that_was_paused_knows_it_without_an_answer(
-    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, clock: str
 ) -> None:
     async with cluster, cluster.client() as client:
         with pytest.raises(LockLostError):
             async with client.lock("key", ttl=600) as lock:
                 lock.check()
                 with monkeypatch.context() as later, pytest.raises(LockLostError):
-                    later.setattr(locks, "monotonic", lambda: time.monotonic() + 600)
+                    then = getattr(locks, clock)() + 600
+                    later.setattr(locks, clock, lambda: then)
                     lock.check()
 
 

@@ -10,6 +10,7 @@ import os
 import secrets
 import socket
 import threading
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from time import monotonic
@@ -33,6 +34,11 @@ TRUSTED_SHARE = 0.99
 RENEW_AFTER_SHARE = 1 / 3
 
 
+def uptime() -> float:
+    """Unlike `monotonic` on Linux, it goes on while the machine is suspended."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else monotonic()
+
+
 class _Tenure:
     """One owner's wait for the lock, and its time with it.
 
@@ -45,6 +51,8 @@ class _Tenure:
         self.token = 0
         self.renewed_at = -math.inf
         """When the request that granted or last renewed the lock was sent. The server counts from a later time."""
+        self._renewed_uptime = -math.inf
+        """The same moment by `uptime`."""
         self.is_granted = self.is_lost = self.is_over = False
         self._session, self._key, self._ttl_ms, self._level = session, key, ttl_ms, level
         self._process = os.getpid()
@@ -59,7 +67,8 @@ class _Tenure:
     @property
     def is_held(self) -> bool:
         """Once it is false it stays so, even if a late answer says that a renewal succeeded."""
-        if monotonic() >= self.end or self._process != os.getpid():
+        uptime_end = self._renewed_uptime + TRUSTED_SHARE * self._ttl_ms / 1000
+        if monotonic() >= self.end or uptime() >= uptime_end or self._process != os.getpid():
             self.is_lost = True
         return not self.is_lost and not self.is_over
 
@@ -83,7 +92,7 @@ class _Tenure:
     async def _wait_for_turn(self, wait: float) -> None:
         end, ticket, failures = monotonic() + wait, 0, 0
         while True:
-            sent_at = monotonic()
+            sent_at, sent_uptime = monotonic(), uptime()
             hold = max(0.0, min(end - sent_at, LONGEST_HOLD_SECONDS if ticket else FIRST_HOLD_SECONDS))
             request = kv_pb2.LockRequest(
                 key=self._key, owner=self.owner, ttl_ms=self._ttl_ms, wait_ms=math.ceil(hold * 1000), ticket=ticket
@@ -91,7 +100,7 @@ class _Tenure:
             try:
                 response = await self._write(request, self._session.options.timeout, hold, self._series)
                 if not response.condition_failed:
-                    self.token, self.renewed_at = response.version, sent_at
+                    self.token, self.renewed_at, self._renewed_uptime = response.version, sent_at, sent_uptime
                     if monotonic() < self.renew_at or await self._renew(self._ttl_ms / 1000, self._series):
                         return
             except ShardKVError as error:
@@ -141,11 +150,11 @@ class _Tenure:
 
     async def _renew(self, timeout: float, series: CallSeries | None = None) -> bool:
         """Returns whether this owner still has the lock."""
-        sent_at = monotonic()
+        sent_at, sent_uptime = monotonic(), uptime()
         request = kv_pb2.TouchRequest(key=self._key, ttl_ms=self._ttl_ms, condition=kv_pb2.Condition(value=self.owner))
         if (await self._write(request, timeout, 0.0, series)).condition_failed:
             return False
-        self.renewed_at = sent_at
+        self.renewed_at, self._renewed_uptime = sent_at, sent_uptime
         return monotonic() < self.end
 
     async def _write(
