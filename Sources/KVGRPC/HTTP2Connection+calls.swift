@@ -15,10 +15,10 @@ extension HTTP2Connection {
             } else if count > 0 {
                 break
             } else if call.ending == nil, call.isNextMessageCompressed, call.nextMessage != nil {
-                // Only the first call is inflated, so a connection holds one such message at a time. A failure ends the
-                // connection's turn, because it may have taken as long as a large request.
+                // Only the first call is inflated, so a connection holds one such message at a time. A large one ends
+                // the connection's turn. So does a failure, because it may have taken as long.
                 inflateNextMessage(of: call)
-                if call.ending != nil { break }
+                if call.ending != nil || call.input.count > Self.smallInflatedBytes { break }
             } else {
                 ready.removeFirst().isReady = false
                 answer(call)

@@ -4,6 +4,9 @@ internal import KVWire
 
 /// Requests may be compressed with gzip. Answers never are.
 extension HTTP2Connection {
+    /// A turn may inflate many messages up to this size, but only one above it.
+    static let smallInflatedBytes = 16 << 10
+
     /// Replaces a call's next message, which is compressed and whole, by the plain one. Otherwise fails the call.
     func inflateNextMessage(of call: Call) {
         guard let message = call.nextMessage, let endpoint = call.endpoint else { return }

@@ -29,4 +29,18 @@ struct GzipTests {
         #expect(other.status == "12" && other.headers["grpc-accept-encoding"] == "gzip")
         #expect(answer(Self.request, client).value == "here")
     }
+
+    @Test func aLargeMessageIsAnsweredInTheNextTurn() throws {
+        // The same request, with an unknown field of 20,000 zeros.
+        let large: [UInt8] = [
+            31, 139, 8, 0, 0, 0, 0, 0, 2, 3, 237, 193, 177, 9, 0, 32, 12, 0, 48, 5, 161, 224,
+            159, 5, 103, 239, 113, 232, 157, 78, 190, 225, 144, 100, 142, 149, 59, 111, 212, 233, 13, 0, 0, 0,
+            0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 128, 47, 60, 173, 244, 48, 119,
+            43, 78, 0, 0,
+        ]
+        let server = try GRPCTestServer()
+        let client = try HTTP2Probe(server.address)
+        #expect(answer(large, client).value == "here")
+        #expect(answer(Self.request, client).value == "here")
+    }
 }
