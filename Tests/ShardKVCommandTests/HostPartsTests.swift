@@ -83,5 +83,11 @@ struct HostPartsTests {
         var found: [[UInt8]] = []
         while let batch = try await batches.next() { found += batch.records.map { $0.key + $0.value } }
         #expect(found.sorted { $0[0] < $1[0] } == [[1, 4], [2, 2]] + (4..<50).map { [$0, 2] })
+
+        // A data directory brings its set-aside copies, once.
+        try write("n3", [(0, 2, .live)])
+        try write("n3/set-aside-1-2-3", [(1, 1, .live), (2, 1, .live)])
+        let survey = try RecordArchive(["\(folder)/n3/"]).read()
+        #expect(survey.recordCount == 3)
     }
 }

@@ -33,14 +33,16 @@ struct RecordArchive: Sendable {
     /// A data directory brings the copies that its node has set aside.
     init(_ directories: [String]) throws(CommandFailure) {
         var disks: [(path: String, disk: FileDisk)] = []
-        var paths = directories[...]
+        // A directory can be opened only once, also if a shell has completed its name with a slash.
+        let named = directories.map { $0.count > 1 && $0.hasSuffix("/") ? String($0.dropLast()) : $0 }
+        var paths = named[...]
         while let path = paths.popFirst() {
             do {
                 let disk = try FileDisk(path: path, creates: false)
                 disks.append((path, disk))
                 _ = try Recovery(disk: disk, identity: nil)
                 let aside = try disk.names().filter { AsideName($0) != nil }.map { "\(path)/\($0)" }
-                paths += aside.filter { !directories.contains($0) }
+                paths += aside.filter { !named.contains($0) }
             } catch { throw CommandFailure("\(path): \(error)") }
         }
         self.disks = disks
