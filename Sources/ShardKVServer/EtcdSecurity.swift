@@ -31,6 +31,9 @@ package final class EtcdSecurity: Sendable {
         return handler
     }
 
+    /// The next `refresh` reads the files even if they seem unchanged.
+    func forgetFiles() { credentials.forgetFiles() }
+
     /// Loads the files if they have changed.
     /// - Returns: why they are refused; nil = they are in force.
     @discardableResult

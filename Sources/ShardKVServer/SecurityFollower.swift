@@ -79,6 +79,7 @@ final class SecurityFollower: Sendable {
         logger.info("SIGHUP: reading the certificates and tokens again")
         security.credentials?.forgetFiles()
         security.peerCredentials?.forgetFiles()
+        etcd?.forgetFiles()
         state.withLock { $0.rules?.forgetFile() }
     }
 
