@@ -409,7 +409,8 @@ extension Problem {
             isFull ? .critical : .warning,
             nodes: [node],
             "the memory of \(node) is \(percent) % full, \(isFull ? "so" : "and at 100 %") it refuses Sets",
-            remedy: "raise --max-memory, or add a node: shardkv shardmap add NEW --address HOST:PORT"
+            remedy: "raise --max-memory, or add a node: in a planned cluster just start it, and otherwise run "
+                + "shardkv shardmap add NEW --address HOST:PORT"
         )
     }
 
