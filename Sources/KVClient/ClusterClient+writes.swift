@@ -51,7 +51,7 @@ extension ClusterClient {
             ) {
             case .answered(let response):
                 answered(sent)
-                calls.end(request.call, route.shard)
+                calls.end(request.call)
                 return response
             case .late(let late): follow = late
             }

@@ -161,7 +161,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     }
 
     mutating func close() {
-        if let shard, !request.call.isNone { calls.end(request.call, shard) }
+        if !request.call.isNone { calls.end(request.call) }
         request.call = .none
     }
 

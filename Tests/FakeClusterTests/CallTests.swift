@@ -44,7 +44,8 @@ import Testing
             var audit = CallAudit()
             return audit.fault(of: set(1), shard: 1) == nil && audit.fault(of: second, shard: shard) == nil
         }
-        #expect(passes(set(1, view: 0)) && passes(set(2, ttl: 5)) && passes(set(1, ttl: 5), shard: 2))
+        #expect(passes(set(1, view: 0)) && passes(set(2, ttl: 5)))
+        #expect(passes(set(1, client: 8, ttl: 5), shard: 2) && !passes(set(1, ttl: 5), shard: 2))
         #expect(!passes(set(2, client: 0)) && !passes(set(2, client: 8)) && !passes(set(2, firstOpen: 1)))
         #expect(!passes(set(1, ttl: 5)) && !passes(set(1, began: 101)))
     }

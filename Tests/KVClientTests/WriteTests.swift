@@ -32,6 +32,16 @@ import Testing
         #expect(cluster.network.sets.count == 3)
     }
 
+    /// Servers whose map has another number of shards may put both calls into one call table.
+    @Test func theCallsOfTwoShardsHaveDifferentIDs() {
+        let calls = CallIDs(time: TestWorld(), random: .greatest)
+        let (first, second) = (calls.begin(1), calls.begin(2))
+        #expect(first.number == second.number && first.client != second.client)
+        calls.end(second)
+        #expect(calls.begin(1).firstOpen == 1)
+        #expect(calls.begin(2).firstOpen == 2)
+    }
+
     @Test func deletesToo() throws {
         let cluster = try cluster()
         try cluster.write(DeleteRequest(key: Array("k".utf8)))

@@ -86,7 +86,9 @@ static void encode(Load *load, Connection *connection, uint32_t id) {
     const CallSeries *series = waiting->series;
     if (series != NULL) {
         uint64_t now = load->wall_time + series->clock_offset;
-        request.call = (CallId){ .client = connection->client, .number = waiting->call_number,
+        // A number for each series: with a wrong count of shards, two of them meet in one call table.
+        uint64_t client = connection->client ^ (uint64_t)(uintptr_t)series;
+        request.call = (CallId){ .client = client, .number = waiting->call_number,
                                  .first_open = series->closed + 1,
                                  .began_milliseconds = now > series->floor ? now : series->floor + 1 };
     }

@@ -34,9 +34,8 @@ class Link(ABC):
         self.loop = loop
         self.cluster = cluster
         self.connections = NodeConnections(loop, cluster)
-        client = new_client_number()
-        self.series: defaultdict[int, CallSeries] = defaultdict(lambda: CallSeries(client))
-        """By shard."""
+        self.series: defaultdict[int, CallSeries] = defaultdict(lambda: CallSeries(new_client_number()))
+        """By shard. Each has a client number of its own: the servers may route by another map."""
         self.views = ViewSearch(self)
         self.alarms = 0
         """Counts the events that end all waits: a new route, a suspect node, the end of the client."""
