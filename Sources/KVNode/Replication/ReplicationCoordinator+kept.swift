@@ -7,8 +7,14 @@ extension ReplicationCoordinator {
     mutating func settleCopy(_ shard: Int) {
         let replica = replicas[shard - 1]
         guard incarnation > 0, let copy = replica.copy, !copy.isBeingSetAside, let view = replica.view, let map,
-            view.recovering.isEmpty, view.members.isEmpty || !isLost(view, replica)
+            view.recovering.isEmpty
         else { return }
+        if !view.members.isEmpty, isLost(view, replica) {
+            // A recovery may need the copy. But one that this node leads erases what it does not merge.
+            guard knowsMore(copy, than: view), case .change(let next) = decide(replica),
+                !next.recovering.contains(where: { $0.node == node })
+            else { return }
+        }
         // The copy may still be the last complete one.
         if replica.joined == 0, let earlier = view.member(node), isOnDisk(earlier) { return }
         if knowsMore(copy, than: view) {
