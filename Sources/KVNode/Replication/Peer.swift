@@ -48,6 +48,8 @@ struct Peer: Sendable {
     var stuckSince = MonotonicTime.zero
     /// From when on a Store that succeeds ends its silence again.
     var pardonAt = MonotonicTime.zero
+    /// A Store has succeeded since the last late one.
+    var storesAgain = false
     /// Its state at the last tick.
     var isSilent = false
     var isReported = false

@@ -172,8 +172,10 @@ extension ReplicationCoordinator {
         let peer = peers[peerIndex[member.node]!]
         let isStuck = now < peer.stuckUntil
         let since = max(awakeAt, min(peer.contactAt, peer.hearsAt, isStuck ? peer.stuckSince : .max))
-        let isAsking = !isStuck && now < peer.askedAt + times.lease
-        let isSure = !heard.isEmpty && !heard.contains(where: isTroubled) && !isAsking
+        let showsLife = now < peer.askedAt + times.lease && (!isStuck || peer.storesAgain)
+        // A late Store counts as trouble, even if it was forgiven before a tick saw it.
+        let hasOtherTrouble = heard.contains { isTroubled($0) || now < $0.pardonAt }
+        let isSure = !heard.isEmpty && !hasOtherTrouble && !showsLife
         return now < since + (isSure ? times.muteness : times.isolation)
     }
 

@@ -179,6 +179,7 @@ extension ReplicationCoordinator {
         let index = peer(name)
         if now >= peers[index].stuckUntil { peers[index].stuckSince = now.earlier(by: times.silence) }
         peers[index].stuckUntil = now + 2 * times.lease
+        peers[index].storesAgain = false
         peers[index].link.noteOutage(now: now)
         markShards(of: name)
     }
@@ -186,6 +187,7 @@ extension ReplicationCoordinator {
     /// R8: one late Store drops nobody. A second one soon after does.
     mutating func answered(_ name: String) {
         let index = peer(name)
+        peers[index].storesAgain = true
         guard now < peers[index].stuckUntil, now >= peers[index].pardonAt else { return }
         (peers[index].stuckUntil, peers[index].pardonAt) = (.zero, now + times.isolation)
         markShards(of: name)
