@@ -175,7 +175,8 @@ extension ReplicationCoordinator {
         let showsLife = now < peer.askedAt + times.lease && (!isStuck || peer.storesAgain)
         // A late Store counts as trouble, even if it was forgiven before a tick saw it.
         let hasOtherTrouble = heard.contains { isTroubled($0) || now < $0.pardonAt }
-        let isSure = !heard.isEmpty && !hasOtherTrouble && !showsLife
+        // A member counts as stuck for less than the longer wait. Without a third node, nobody else would drop it.
+        let isSure = (!heard.isEmpty || isStuck) && !hasOtherTrouble && !showsLife
         return now < since + (isSure ? times.muteness : times.isolation)
     }
 
