@@ -24,7 +24,11 @@ final class PlannedFaults {
 
     /// Starts the first nodes, and waits for the first map.
     func beginCluster() {
-        cluster.log("\(planning)")
+        // A dictionary is printed in another order by each process.
+        var shown = planning
+        shown.zones = [:]
+        cluster.log("\(shown)")
+        cluster.log("with the zones \(scenario.nodes.compactMap { planning.zones[$0] })")
         cluster.zones = planning.zones
         var policy = planning.policy
         policy.isPlanned = !planning.beginsWithFile
