@@ -12,8 +12,11 @@ struct VersionChecker {
     func violation() -> Violation? {
         var ofValue: [[UInt8]: Operation] = [:]
         var ofVersion: [UInt64: Operation] = [:]
+        let revived = readsOfUncommittedEntries()
+        let revivedValues = Set(revived.compactMap { $0.value })
         for operation in operations where operation.version != 0 {
-            if let other = ofValue[operation.value!], other.version != operation.version {
+            let isRevived = revived.contains(operation)
+            if !isRevived, let other = ofValue[operation.value!], other.version != operation.version {
                 return Violation(operation: operation, description: "a call took effect twice: \(other) \(operation)")
             }
             if let other = ofVersion[operation.version], other.value != operation.value {
@@ -22,10 +25,13 @@ struct VersionChecker {
                     description: "two values have one version: \(other) \(operation)"
                 )
             }
-            ofValue[operation.value!] = operation
+            if !isRevived { ofValue[operation.value!] = operation }
             ofVersion[operation.version] = operation
         }
         let versioned = operations.compactMap { operation -> Operation? in
+            if operation.version != 0 { return operation }
+            // Nobody can tell which of the two versions it saw.
+            if !operation.isWrite, revivedValues.contains(operation.value!) { return nil }
             var operation = operation
             operation.version = ofValue[operation.value!]?.version ?? 0
             return operation.version == 0 ? nil : operation
@@ -38,6 +44,22 @@ struct VersionChecker {
             }
         }
         return firstDecrease(in: versioned)
+    }
+
+    /// A dropped primary may have executed a call that its successor executed too. If the shard goes on with the
+    /// dropped one's copy, the entry that was never committed takes the place of the one that was (R10).
+    private func readsOfUncommittedEntries() -> Set<Operation> {
+        guard !setbacks.isEmpty else { return [] }
+        let sightings: [[UInt8]: [Operation]] = Dictionary(grouping: operations, by: { $0.value! })
+        var reads: Set<Operation> = []
+        for read in operations where !read.isWrite && read.version != 0 {
+            let view: UInt64 = read.version >> 32
+            for lost in sightings[read.value!] ?? [] where (lost.version >> 32) > view {
+                let isSetBack = setbacks.contains { lost.span.end <= $0.end && $0.end < read.span.end }
+                if isSetBack { reads.insert(read) }
+            }
+        }
+        return reads
     }
 
     /// An operation with a lower version than one that had ended before it began.

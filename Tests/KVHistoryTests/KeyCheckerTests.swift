@@ -128,6 +128,20 @@ import Testing
         #expect(violations(operations, after: [Loss(shard: 1, span: Span(5000, 8000), remains: .older)]).isEmpty)
     }
 
+    @Test func anOlderCopyMayShowAnEntryThatWasNeverCommitted() {
+        let (early, late): (UInt64, UInt64) = (0x1_0000_0001, 0x2_0000_0001)
+        let older = [Loss(shard: 1, span: Span(5000, 8000), remains: .older)]
+        let complete = [Loss(shard: 1, span: Span(5000, 8000), remains: .all)]
+        let set = write("a", 0...3).with(version: late)
+        let revived = read("a", 10...11).with(version: early)
+        #expect(violations([set, revived], after: older).isEmpty)
+        #expect(violations([set, revived], after: complete).count == 1)
+        let before = read("a", 1...2).with(version: early)
+        #expect(violations([before, set, revived], after: older).count == 1, "both were committed")
+        let repeated = write("a", 0...20).with(version: late)
+        #expect(violations([repeated, revived], after: older).count == 1, "it was executed again after the loss")
+    }
+
     @Test(arguments: ["late", nil]) func aLaterCallClosesAWriteInDoubt(value: String?) {
         let inDoubt = write(value, 2...3, .unknown).asCall(endingAt: 3)
         let seen = [write("a", 0...1), inDoubt, read("a", 10...11), read(value, 12...13)]
