@@ -70,7 +70,8 @@ class SecurityTests(unittest.TestCase):
         for shard in (1, 2):
             contents = kv.GetShardContentsRequest(shard=shard)
             self.assertTrue(reader.GetShardContents(contents, timeout=10).values)
-            self.assert_refused(DENIED, "needs the permission read", writer.GetShardContents, contents)
+            operator = self.store(self.cluster.tokens["administer"])
+            self.assert_refused(DENIED, "needs the permission read", operator.GetShardContents, contents)
         self.assert_refused(UNKNOWN_CALLER, "needs a token", missing.GetStatus, kv.GetStatusRequest())
 
     def test_each_call_of_a_connection_has_its_own_token(self) -> None:

@@ -70,7 +70,9 @@ class PlannedCluster(Cluster):
         """Of each shard, the primary first."""
         requests = [messages().GetViewRequest(shard=shard + 1).SerializeToString() for shard in range(self._shards)]
         with Connection(self.ports[next(iter(self.nodes))], GET_VIEW) as connection:
-            return [[each.node for each in messages().View.FromString(view).members] for view in connection.call(requests)]
+            return [
+                [each.node for each in messages().View.FromString(view).members] for view in connection.call(requests)
+            ]
 
     def wait_until(self, what: str, condition: Any) -> None:
         """The condition gets the members of all shards."""
