@@ -363,8 +363,9 @@ package final class SimulatedCluster: @unchecked Sendable {
         for member in old.members where twins[member.node]?.process.number == member.process { endTwin(member.node) }
         let leavesOlder = !view.recovering.isEmpty
         loss.remains = leavesOlder ? .older : .nothing
-        // The first one that merged them may have ended before it had all.
-        let isAgain = leavesOlder && old.recovering.contains(where: \.isOutdated)
+        // The first one that merged them may have ended before it had all, and the copies may be lost since.
+        // `WriteJudge` sees to it that none is left out.
+        let isAgain = old.recovering.contains(where: \.isOutdated)
         if hasDisks, !isAgain {
             guard recoveries[shard, default: 0] > 0 else {
                 return faults.append("shard \(shard) began empty though its records were on disks")

@@ -138,6 +138,9 @@ package struct SimulatedHistory: Sendable {
         // A call that began under faults may still fail.
         _ = cluster.run(atMost: 10_000) { load.underWay == 0 }
         report.failures += probe(cluster, load, clients)
+        // R8 drops a replica unless two heartbeats in a row are answered within half a lease.
+        cluster.network.conditions.delayMilliseconds = cluster.network.conditions.delayMilliseconds
+            .clamped(to: 0...lease / 16)
         if scenario.planning != nil { report.failures += cluster.bringPlannerToRest() }
         report.scenario.planning?.lastMap = cluster.map
         let map = report.scenario.lastMap
@@ -145,7 +148,7 @@ package struct SimulatedHistory: Sendable {
         if cluster.run(atMost: 200 * lease, until: { cluster.isSettled(map) }) {
             report.replicasAfter = cluster.now - healedAt
             cluster.run(milliseconds: 2 * lease)
-            // Where a round trip may take half a lease, a replica may just have been dropped.
+            // A replica may just have been dropped.
             _ = cluster.run(atMost: 200 * lease) { cluster.isSettled(map) }
             report.failures += differences(cluster, map)
         } else {
