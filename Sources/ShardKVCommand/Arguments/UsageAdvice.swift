@@ -45,6 +45,7 @@ enum UsageAdvice {
     /// The candidate that `word` may be a misspelling of, or the beginning of.
     static func nearest(to word: String, in candidates: [String]) -> String? {
         let limit = word.count < 5 ? 1 : 2
+        if candidates.contains(String(word.dropLast())) { return String(word.dropLast()) }
         if word.count > 1, let whole = candidates.first(where: { $0.hasPrefix(word) }) { return whole }
         // What differs more in length, such as a value that was taken for an option, need not be compared.
         let near = candidates.filter { abs($0.count - word.count) <= limit }.map { ($0, editDistance(word, $0)) }
