@@ -105,6 +105,7 @@ final class Faults {
         guard let name = anyNode(where: { !$0.isHung }), let process = cluster.processes[name] else { return }
         happened("stop")
         cluster.log("\(name) is to end")
+        process.isEnding = true
         process.node.beginDraining()
         let end = cluster.now + 20 * scenario.leaseMilliseconds
         func poll() {

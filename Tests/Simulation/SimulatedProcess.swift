@@ -16,6 +16,8 @@ package final class SimulatedProcess {
     package let number: UInt64
     /// Stopped without being gone: it does nothing, and what reaches it waits.
     package private(set) var isHung = false
+    /// It was told to end, and hands over its shards.
+    var isEnding = false
     private var backlog: [() -> Void] = []
     /// What to call when the connection is lost, for each request that is not answered.
     private var calls: [Int: () -> Void] = [:]

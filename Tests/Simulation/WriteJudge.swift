@@ -73,6 +73,9 @@ final class WriteJudge {
             // A node erases its copy when the map's nodes are complete, and when its memory does not suffice.
             let isSuperfluous = !view.former.contains { $0.replica.node == name } && !wanted.contains(name)
             if isSuperfluous || scenario.memoryLimits[name] != nil { known[name] = nil }
+            // R15: a process without a disk that leaves in order to end gives up its copy.
+            let isListed = (view.replicas + view.recovering + view.former.map(\.replica)).contains { $0.node == name }
+            if holder.disk == nil, !isListed, cluster.processes[name]?.isEnding == true { known[name] = nil }
         }
         for member in members where cluster.processes[member.node]?.number == member.process {
             known[member.node] = Holder(process: member.process, disk: cluster.disks[member.node])
