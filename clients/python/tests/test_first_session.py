@@ -45,7 +45,9 @@ def test_the_first_session_and_the_python_program(tmp_path: Path) -> None:
 
         (session,) = blocks("console", here(README))
         script = "\n".join(line[2:] for line in session.splitlines() if line.startswith("$ "))
-        expected = "".join(f"{line}\n" for line in session.splitlines() if not line.startswith("$ "))
-        assert re.fullmatch(re.escape(expected).replace("…", ".*"), printed("bash", "-ec", script))
+        # Only on a terminal does a line end after a value.
+        expected = "".join(line for line in session.splitlines() if not line.startswith("$ "))
+        (tmp_path / "session").write_text(script)
+        assert re.fullmatch(re.escape(expected).replace("…", ".*"), printed("bash", "-e", "session").replace("\n", ""))
         (program,) = blocks("python", here(README))
         assert printed(sys.executable, "-c", f"{program}print(color, visits)") == "b'green' 2\n"

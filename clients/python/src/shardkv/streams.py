@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import contextlib
 import os
 import socket
@@ -23,6 +24,8 @@ READ_BYTES = 1 << 16
 LOOK_UP_POLL_SECONDS = 0.002
 KEEPALIVE_SECONDS = 30
 """Firewalls forget idle connections, and a blocking client sends nothing between its calls."""
+_IDNA = codecs.lookup("idna")
+"""Loaded now: a call in a signal's handler would not find a codec that the interrupted call is loading."""
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
@@ -32,7 +35,7 @@ class LookUp:
     def __init__(self, address: Address) -> None:
         self.outcome: list[Target] | OSError | None = None
         try:
-            host = address.host.encode("idna")
+            host = _IDNA.encode(address.host)[0]
             self.outcome = _targets(host, address.port, socket.AI_NUMERICHOST)
         except UnicodeError as error:
             self.outcome = OSError(f"not a host name: {error}")
