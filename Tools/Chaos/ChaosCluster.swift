@@ -14,7 +14,9 @@ final class ChaosCluster: Sendable {
     let addresses: [String: NodeAddress]
     let etcd: EtcdProcess?
     private let published = Mutex(1)
+    let skipsFlushes: Bool
     private let binary: String
+    private let registry: String
     private let statusLog: URL
     private let proxies: [String: Proxy]
     private let servers: [String: ServerProcess]
@@ -29,6 +31,7 @@ final class ChaosCluster: Sendable {
     ) async throws {
         self.scenario = scenario
         binary = setup.binary
+        skipsFlushes = setup.skipsFlushes
         self.recorder = recorder
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
         var proxies: [String: Proxy] = [:]
@@ -38,6 +41,7 @@ final class ChaosCluster: Sendable {
         let mode = scenario.mode
         etcd = mode.hasEtcd ? try await EtcdProcess(binary: setup.etcdBinary, directory: directory) : nil
         let registry = etcd?.location ?? directory.appendingPathComponent("registry").path
+        self.registry = registry
         servers = try Dictionary(
             uniqueKeysWithValues: proxies.map {
                 ($0, try ServerProcess(node: $0, setup, scenario, registry: registry, proxy: $1, directory: directory))
@@ -109,6 +113,17 @@ final class ChaosCluster: Sendable {
     /// Waits until every node serves what the map gives it.
     /// - Returns: why it does not; nil = it does.
     func obstacle(after seconds: Int) async throws -> String? {
+        guard skipsFlushes else { return try await status(after: seconds) }
+        // A power cut empties disks that never flush, and the shards then wait for an operator.
+        let recover = [binary, "recover", "--without-disks", "--yes", "--shardmap", mapPath, "--registry", registry]
+        for _ in 0..<seconds {
+            if try await status(after: 1) == nil { return nil }
+            await (try Child(recover, log: statusLog)).wait(seconds: 60)
+        }
+        return try await status(after: 1)
+    }
+
+    private func status(after seconds: Int) async throws -> String? {
         let status = try Child([binary, "status", "--shardmap", mapPath, "--wait-ready", "\(seconds)"], log: statusLog)
         await status.wait(seconds: seconds + 60)
         return status.hasSucceeded ? nil : status.output

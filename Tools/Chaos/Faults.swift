@@ -24,6 +24,7 @@ struct Faults {
         for event in events {
             try await Task.sleep(until: start + .milliseconds(event.at), clock: .continuous)
             if event.fault.kind == Fault.powerCutOfAll {
+                if cluster.skipsFlushes { _ = try await cluster.obstacle(after: 2) }
                 // These happen even if the schedule is late. They prove most just after writes have returned.
                 try await recorder.waitForWrites()
             } else {
