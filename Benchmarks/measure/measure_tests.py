@@ -67,7 +67,7 @@ class GeneratorTests(unittest.TestCase):
     def test_increments_are_counted(self) -> None:
         with Cluster(1, in_a_ring(1, shards=1, replicas=1)) as cluster:
             self.expect(cluster.nodes["n1"], 0, '"ops":300,', increment=True, keys=1, depth=4, requests=300)
-            self.assertEqual(cluster.command("contents", 1, "--node", "n1").split()[1], "300")
+            self.assertEqual(cluster.command("contents", 1, "--node", "n1").split()[1], '"300"')
 
     def test_a_mix_reads_the_keys_that_it_writes(self) -> None:
         with one_node() as server:
