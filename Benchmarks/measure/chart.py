@@ -52,7 +52,8 @@ def draw(title: str, series: Mapping[str, Points], events: Mapping[str, float] |
 
 def bars(title: str, rows: Mapping[str, Mapping[str, float]], unit: str) -> str:
     """A group of bars for each row. Each group has its own scale, on which its last bar has the same length."""
-    left, usual, height = 215, 270, 62 + 44 * len(rows)
+    left, height = 215, 62 + 44 * len(rows)
+    usual = 350 / max(max(values.values()) / [*values.values()][-1] for values in rows.values())
     drawn = [text(12, 22, "start", title)]
     for place, (name, colour) in enumerate(zip(next(iter(rows.values())), COLOURS)):
         drawn += [text(left + 110 * place, 44, "start", f"■ {name}", colour)]
