@@ -18,4 +18,9 @@ public struct LockClaim: Hashable, Sendable {
     public let wait: Duration
     /// That of the caller's last outcome; 0 = it has none. The least ticket gets the lock first.
     public let ticket: UInt64
+
+    /// A claim with these parts.
+    package init(key: [UInt8], owner: [UInt8], ttl: Duration, wait: Duration, ticket: UInt64) {
+        (self.key, self.owner, self.ttl, self.wait, self.ticket) = (key, owner, ttl, wait, ticket)
+    }
 }

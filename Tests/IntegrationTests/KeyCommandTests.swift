@@ -37,6 +37,10 @@ extension ProcessTests {
                 ("getdelete n", "4"), ("delete n if present", "(refused)"),
             ]
             #expect(try await cluster.shell(lines.map(\.0), "--timeout", "60s") == lines.map(\.1))
+            let turns = ["lock door ann 60s", "delete door if value ann", "lock door bob 60s", "get door"]
+            let replies = try await cluster.shell(turns, "--timeout", "60s")
+            try #require(replies.count == 4 && replies[3] == "bob")
+            #expect(try #require(UInt64(replies[0])) < #require(UInt64(replies[2])))
         }
 
         @Test func aLockedCommandNeverOutlivesItsLock() async throws {

@@ -12,7 +12,8 @@ struct ShellCommand: AsyncParsableCommand {
 
             A TTL is 250ms, 60s, 7d, a number of milliseconds, or none. A TEST is absent, present, value VALUE, or version \
             NUMBER. A write prints OK, or (refused) if its test or limit does not allow it; 'delete KEY if present' tells \
-            whether there was a value. A transaction prints then or else, and a word for each command that ran.
+            whether there was a value. A transaction prints then or else, and a word for each command that ran. \
+            'touch KEY TTL if value OWNER' renews a lock, and 'delete KEY if value OWNER' releases it.
 
             A KEY or VALUE is bare, or in double quotes with the escapes \\n \\" \\\\ and \\xNN for any byte. Values are \
             printed in quotes where they would be ambiguous bare. An error is a line too: ERROR CODE message; the shell \
@@ -85,6 +86,12 @@ struct ShellCommand: AsyncParsableCommand {
             case .watch(let key):
                 _ = try await access.store.watch(key).first { _ in true }
                 return .line([Quoting.reply(try await access.get(key))])
+            case .lock(let key, let owner, let ttl):
+                let claim = LockClaim(key: key, owner: owner, ttl: ttl, wait: .seconds(10), ticket: 0)
+                guard case .granted(let token) = try await access.store.claim(claim, options: CallOptions()) else {
+                    return .line([Array("(refused)".utf8)])
+                }
+                return .line([Array("\(token)".utf8)])
             }
         } catch let error as ShellSyntaxError {
             return .failure(code: "INVALID_ARGUMENT", message: error.message)

@@ -9,6 +9,7 @@ enum ShellRequest: Equatable {
     case ttl(key: [UInt8])
     case keys(prefix: [UInt8])
     case watch(key: [UInt8])
+    case lock(key: [UInt8], owner: [UInt8], ttl: Duration)
     case help
     case quit
 
@@ -24,6 +25,7 @@ enum ShellRequest: Equatable {
         case "ttl": self = .ttl(key: try words.next())
         case "keys": self = .keys(prefix: (try? words.next()) ?? [])
         case "watch": self = .watch(key: try words.next())
+        case "lock": self = .lock(key: try words.next(), owner: try words.next(), ttl: try words.ttl() ?? .zero)
         case "help": self = .help
         case "quit", "exit": self = .quit
         default: self = .operation(try words.operation(command))
@@ -45,6 +47,7 @@ enum ShellRequest: Equatable {
         ("ttl KEY", "prints what is left of the TTL, none, or (nil)"),
         ("keys [PREFIX]", "prints the keys"),
         ("watch KEY", "waits for a change, and prints the value, or (nil)"),
+        ("lock KEY OWNER TTL", "waits up to 10 s for a lock, and prints its token, or (refused)"),
         ("transact [if KEY TEST] then … [else …]", "runs commands as one step; 'and' joins tests or commands"),
         ("help", "prints this"),
         ("quit", "ends the shell"),

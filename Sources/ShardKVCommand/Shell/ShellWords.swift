@@ -92,7 +92,7 @@ struct ShellWords {
         throw usage("a test is absent, present, value VALUE, or version NUMBER")
     }
 
-    private mutating func ttl() throws(ShellSyntaxError) -> Duration? {
+    mutating func ttl() throws(ShellSyntaxError) -> Duration? {
         guard let ttl = optionalTTL() else { throw usage("a TTL is 250ms, 60s, 7d, a number of milliseconds, or none") }
         return ttl.duration
     }
