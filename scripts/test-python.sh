@@ -12,7 +12,7 @@ command -v python3 >/dev/null || fail "Python is missing; get 3.11 or later"
 python3 -c 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null ||
     fail "Python 3.11 or later with its module venv is missing; on Debian: apt-get install python3-venv"
 # The tests with servers exchange values with the C client, and call the example's web application.
-[ -z "${SHARDKV_BINARY:-}" ] || install_missing make:make cc:gcc curl:curl
+[ -z "${SHARDKV_BINARY:-}" ] || install_missing make:make cc:gcc curl:curl pgrep:procps
 
 environment=$PWD/.build/python
 [ -x "$environment/bin/python" ] || python3 -m venv "$environment"
