@@ -92,11 +92,12 @@ struct ColdMethod: Sendable {
     private static let hot: Set<Method> = [.get, .replicateSet, .store]
 
     /// The handler of every method of the generated service descriptors that is not of the hot path. A method without
-    /// one is answered with UNIMPLEMENTED.
+    /// one is our bug, found when the first handler is made.
     static func table() -> [Method: ColdMethod] {
         var table: [Method: ColdMethod] = [:]
         for (method, name) in Method.all where !hot.contains(method) && method.writeRequest == nil {
-            table[method] = byName[name]
+            guard let handler = byName[name] else { preconditionFailure("no handler for \(name) of kv.proto") }
+            table[method] = handler
         }
         return table
     }
