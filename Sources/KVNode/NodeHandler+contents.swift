@@ -22,7 +22,11 @@ extension NodeHandler {
         var (store, generation, view, isMember) = withStream(shard) {
             ($0.store, $0.generation, $0.view, $0.role.isMember)
         }
-        if request.copy?.part == .kept {
+        if let copy = request.copy, copy.part == .kept {
+            // R10: a later process may lack the copy, and must not pass for an empty one.
+            guard node.replication.withLock({ $0.isSource(of: shard, in: copy.view) }) else {
+                throw node.directory.notReady(shard)
+            }
             guard let kept = node.stores(of: shard).first else {
                 frames.response(frame.requestID, GetShardContentsResponse(), to: output)
                 return nil

@@ -77,7 +77,7 @@ package struct ShardView: Sendable, Hashable {
     /// Written, not read yet: they still copy.
     package var joining: [Replica]
     /// Earlier replicas whose copies have what is left of the shard: the primary merges it before it answers. Empty in
-    /// most views.
+    /// most views. Each one's `process` is the one that has the copy now.
     package var recovering: [Replica]
     /// Empty while all nodes that the map wants are members.
     package var former: [Former] = []

@@ -218,7 +218,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     }
 
     /// All nodes hear of what has changed, each after a moment.
-    func tellNodes() {
+    package func tellNodes() {
         for name in processes.keys.sorted() {
             guard let process = processes[name] else { continue }
             after(UInt64.random(in: registry.delayMilliseconds, using: &random)) { [self] in
@@ -266,6 +266,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             environment: environment,
             report: { [unowned self] event in
                 reports.append((name, event))
+                if case .setAside(let shard, _, _) = event { onGivingUp(shard, name) }
                 log("\(name): \(event)")
             }
         )
@@ -355,7 +356,9 @@ package final class SimulatedCluster: @unchecked Sendable {
         guard view.memorySince == view.number, let old, !old.members.isEmpty else { return }
         var loss = Loss(shard: shard, span: Span(0, 0), remains: .all, repeatsCalls: mayRepeatCalls(of: shard))
         defer {
-            loss.span = Span(old.members.compactMap { ends[$0.process] }.max() ?? 0, instant())
+            // A recovery that begins again leaves its primary alive.
+            let start = old.members.compactMap { ends[$0.process] }.max() ?? (old.recovering.isEmpty ? 0 : instant())
+            loss.span = Span(start, instant())
             losses.append(loss)
         }
         guard view.began == view.number else { return }
@@ -372,7 +375,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             }
             recoveries[shard]! -= 1
         }
-        let living = old.members.filter { ends[$0.process] == nil }.map(\.node)
+        let living = old.members.filter { ends[$0.process] == nil && old.recovering.isEmpty }.map(\.node)
         if !living.isEmpty { faults.append("shard \(shard) began empty though \(living) had it") }
     }
 

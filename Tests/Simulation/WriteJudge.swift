@@ -50,7 +50,7 @@ final class WriteJudge {
         }
     }
 
-    /// An operator has declared the node lost.
+    /// An operator has declared the node lost, or the node has set its copy aside.
     func giveUp(_ node: String, of shard: Int) { holders[shard]?[node] = nil }
 
     /// - Parameter wanted: the nodes to which the newest map gives the shard.

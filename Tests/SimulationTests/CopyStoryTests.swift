@@ -77,9 +77,10 @@ import Testing
         #expect(story.peek("key", on: "n2") == (rule == nil ? "nothing" : "value"), story.log)
     }
 
-    /// R9: the disks of the members lack a write that the paused replica has committed.
-    @Test(arguments: [nil, Ablation.markStream]) func aMarkOfAnEarlierStreamDoesNotCount(without rule: Ablation?) throws
-    {
+    /// R9, R16: the disks of the members lack a write that the paused replica has committed.
+    @Test(arguments: [nil, Ablation.markStream, .setAside]) func aMarkOfAnEarlierStreamDoesNotCount(
+        without rule: Ablation?
+    ) throws {
         let story = try Story(["n1", "n2"], without: rule) { ($0.hasDisks, $0.isDurableByDefault) = (true, false) }
         let cluster = story.cluster
         cluster.flushesUnasked = false
@@ -94,7 +95,22 @@ import Testing
         settle(story)
         cluster.run(milliseconds: 500)
         #expect(story.peek("key", on: "n1") == "nothing", story.log)
-        #expect(story.peek("key", on: "n2") == (rule == nil ? "nothing" : "value"), story.log)
+        #expect(story.peek("key", on: "n2") == (rule == .markStream ? "value" : "nothing"), story.log)
+        #expect(try cluster.keysSetAside(on: "n2") == (rule == nil ? ["key"] : []), story.log)
+    }
+
+    /// R16: the nodes stop in turn, and the last one has all that the first one has.
+    @Test func aCopyThatIsOnlyOlderIsNotSetAside() throws {
+        let story = try Story(["n1", "n2"]) { $0.hasDisks = true }
+        let cluster = story.cluster
+        for key in ["changed", "deleted", "same"] { #expect(cluster.set(key, "old", on: "n1") == "done") }
+        #expect(cluster.set("expired", "old", ttlMilliseconds: 5000, on: "n1") == "done")
+        drop("n2", story)
+        #expect(cluster.set("changed", "new", on: "n1") == "done" && cluster.delete("deleted", on: "n1") == "done")
+        cluster.run(milliseconds: 100_000)
+        story.restart(["n1", "n2"])
+        settle(story)
+        #expect(try cluster.keysSetAside(on: "n2") == [], story.log)
     }
 
     /// R9: the node reads its disk while its clock is an hour ahead.
@@ -223,6 +239,59 @@ import Testing
         }
         let count = story.cluster.reports.count { if case .setAside = $0.event { true } else { false } }
         #expect(count == (rule == nil ? 2 : 0), "a later start sets nothing aside")
+    }
+
+    /// All lose their power, and only n2 has its disk afterwards. n1 is to merge that, and has no page of it yet.
+    private func beginMerging(without rule: Ablation? = nil) throws -> Story {
+        let story = try Story(["n1", "n2"], without: rule) { $0.hasDisks = true }
+        let cluster = story.cluster
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+        cluster.cutPower(["n1", "n2"])
+        cluster.replaceDisk("n1")
+        cluster.publish(try makeMap([["n1"]]))
+        story.hold(.getShardContents)
+        for name in ["n1", "n2"] { cluster.start(name) }
+        #expect(cluster.run(atMost: 10_000) { cluster.view(of: 1)?.recovering.map(\.node) == ["n2"] }, story.log)
+        return story
+    }
+
+    /// R10: n1 hears of the restart only after it has asked the new process.
+    @Test(arguments: [nil, Ablation.sourceProcess]) func aSourceWithoutItsVolumeIsNotEmpty(without rule: Ablation?)
+        throws
+    {
+        let story = try beginMerging(without: rule)
+        let cluster = story.cluster
+        cluster.run(milliseconds: 100)
+        cluster.registry.cutOff = ["n1"]
+        cluster.crash("n2")
+        cluster.unmount("n2")
+        cluster.start("n2")
+        cluster.release()
+        cluster.run(milliseconds: 2000)
+        cluster.registry.cutOff = []
+        cluster.tellNodes()
+        cluster.run(milliseconds: 2000)
+        #expect((problem(.disksMissing, on: "n1", story) != nil) == (rule == nil), story.log)
+        cluster.crash("n2")
+        cluster.mount("n2")
+        cluster.start("n2")
+        cluster.run(milliseconds: 5000)
+        #expect(cluster.get("key", on: "n1") == (rule == nil ? "value" : "nothing"), story.log)
+    }
+
+    /// R10
+    @Test func anOperatorCanGiveUpASourceDuringTheMerge() throws {
+        let story = try beginMerging()
+        let cluster = story.cluster
+        cluster.crash("n2", isDark: true)
+        cluster.release()
+        cluster.run(milliseconds: 5000)
+        let status = cluster.processes["n1"]?.node.status(now: .zero).shards.first
+        #expect(status?.state == .waiting && status?.awaited == ["n2"], story.log)
+        #expect(cluster.recover(1, without: "n2", on: "n1").contains("no other node has all records"), story.log)
+        cluster.run(milliseconds: 2000)
+        #expect(cluster.set("key", "new", on: "n1") == "done", story.log)
+        #expect(cluster.view(of: 1)?.loss != nil)
     }
 
     // MARK: The sick node goes

@@ -13,6 +13,9 @@ import Synchronization
 /// 3. Copy the buckets of the suspects. The member's record replaces a suspect, whatever its version.
 /// 4. Remove the suspects that the member lacks. The disk forgets them before the replica becomes a member.
 ///
+/// A suspect from before the shard lost its memory may be a write that the members' disks lacked. If the member has
+/// nothing newer, the suspect stays, and the catch-up fails, so that the copy is set aside (R16).
+///
 /// It begins when the replica has committed its opening entry, and asks a member of that entry's view. So the member
 /// has every entry that a suspect could hide.
 final class CatchUp: Sendable {
@@ -23,20 +26,26 @@ final class CatchUp: Sendable {
     private let mark: CopyMark
     /// The view of the opening entry.
     private let view: UInt64
+    /// The first view of the shard's stream.
+    private let streamStart: UInt64
     /// The suspects' keys and versions.
     private let suspects: ShardStore
     /// The buckets to copy.
     private let buckets = Mutex(BucketSet(bits: []))
-    /// The replica may lack tombstones up to this version.
+    /// The member's horizon. The replica may lack tombstones up to this version.
     private let horizon = Mutex(Version.none)
+    /// Then it may also lack those up to its mark.
+    private let hasComparedDigests = Atomic(false)
     private let hasWrongDeadlines = Atomic(false)
+    private let isAhead = Atomic(false)
 
     private var node: Node { copier.node }
 
-    init(_ copier: ShardCopier, _ mark: CopyMark, view: UInt64) {
+    init(_ copier: ShardCopier, _ mark: CopyMark, view: UInt64, streamStart: UInt64) {
         self.copier = copier
         self.mark = mark
         self.view = view
+        self.streamStart = streamStart
         suspects = ShardStore(pool: copier.node.pool, stripeCount: 1, bucketCount: 16)
     }
 
@@ -53,7 +62,11 @@ final class CatchUp: Sendable {
                 copier.copy(ShardCopy(part: .records, view: view, buckets: buckets.bits), visit: settle, next)
             },
             { [self] in forEachSlice(of: suspects, discard, $0) },
-            { [self] in $0(copier.raiseHorizon(to: horizon.withLock { $0 })) },
+            { [self] in $0(isAhead.load(ordering: .relaxed) ? .failure(.copyIsAhead) : .success(())) },
+            { [self] next in
+                let least = hasComparedDigests.load(ordering: .relaxed) ? mark.version : .none
+                next(copier.raiseHorizon(to: max(least, horizon.withLock { $0 })))
+            },
         ]
         ShardCopier.run(steps[...]) { [self] result in
             node.reclamation.retire(suspects)
@@ -67,7 +80,7 @@ final class CatchUp: Sendable {
         let hasAllTombstones = horizon.withLock { $0 <= mark.version } || node.ablations.contains(.markHorizon)
         if mark.isExact && hasAllTombstones { return completion(.success(())) }
         // Digests show no tombstones.
-        horizon.withLock { $0 = max($0, mark.version) }
+        hasComparedDigests.store(true, ordering: .relaxed)
         copier.copy(ShardCopy(part: .digests, view: view), visit: compare) { [self] result in
             let (buckets, hasWrongDeadlines) = (buckets.withLock { $0 }, hasWrongDeadlines.load(ordering: .relaxed))
             guard case .success = result, !buckets.isEmpty || hasWrongDeadlines else { return completion(result) }
@@ -128,7 +141,9 @@ final class CatchUp: Sendable {
                     continue
                 }
                 let isRemoved = remove(value.key, version, from: store) { own in
-                    own.version != value.version || own.kind != value.kind || hasWrongDeadlines && own.expiresAt != 0
+                    if own.version > value.version, keeps(own) { return false }
+                    return own.version != value.version || own.kind != value.kind
+                        || hasWrongDeadlines && own.expiresAt != 0
                 }
                 guard isRemoved else { continue }
                 let isStored = copier.put(value, in: store, ignoresLimit: true, context)
@@ -141,12 +156,24 @@ final class CatchUp: Sendable {
 
     /// The member has no record of this key.
     @Sendable private func discard(_ key: [UInt8], _ version: Version, _ store: ShardStore) {
-        guard remove(key, version, from: store, if: { _ in true }), let log = node.log else { return }
+        let (horizon, now) = (horizon.withLock { $0 }, node.environment.now.milliseconds)
+        let isRemoved = remove(key, version, from: store) { own in
+            let hasValue = own.kind == .live && (own.expiresAt == 0 || own.expiresAt > now)
+            return !(hasValue && own.version > horizon && keeps(own))
+        }
+        guard isRemoved, let log = node.log else { return }
         // Every later write of the key has a greater version than this tombstone.
         key.withUnsafeBytes { key in
             let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
             _ = log.appender.append(LogRecord(key: key, value: nothing, version: version, deadline: 0, kind: .deleted))
         }
+    }
+
+    /// Whether a record that is newer than the member's word has to stay.
+    private func keeps(_ own: RecordView) -> Bool {
+        guard own.version.view < streamStart, !node.ablations.contains(.setAside) else { return false }
+        isAhead.store(true, ordering: .relaxed)
+        return true
     }
 
     // MARK: Stores

@@ -162,6 +162,7 @@ struct ShardCopier: Sendable {
 
 extension RPCError {
     static let replicaEnded = RPCError(.cancelled, "the replica has ended")
+    static let copyIsAhead = RPCError(.dataLoss, "this node's copy has records that the shard has lost")
 }
 
 extension Node {
@@ -209,7 +210,7 @@ extension Node {
             var mark = mark
             // After a loss of its memory, the shard may lack records that were committed.
             if mark.version.view < streamStart, !ablations.contains(.markStream) { mark.isExact = false }
-            CatchUp(copier, mark, view: max(copier.view, opening.view)).run(completion)
+            CatchUp(copier, mark, view: max(copier.view, opening.view), streamStart: streamStart).run(completion)
         }
     }
 

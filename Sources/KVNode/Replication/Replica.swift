@@ -10,6 +10,8 @@ struct CopyOrigin: Sendable {
     var newestView: UInt64 = 0
     /// R13: the node's memory did not suffice to bring it up to date.
     var isInTheWay = false
+    /// R16: a catch-up has found records in it that a recovery lacked.
+    var isAhead = false
     var isBeingSetAside = false
 }
 
@@ -45,6 +47,8 @@ struct Replica: Sendable {
     var copyAt = MonotonicTime.zero
     /// It can't keep up, or has no memory: it stops joining for a while.
     var givesUp = false
+    /// It began with a copy that has records which a recovery lacked (R16).
+    var isAhead = false
     /// When it may join again, and how long it waits the next time.
     var joinAt = MonotonicTime.zero
     var joinPause: UInt64 = 0

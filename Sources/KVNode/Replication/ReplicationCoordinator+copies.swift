@@ -39,6 +39,7 @@ extension ReplicationCoordinator {
                     now + (error.reason == .notReady ? Self.retryMilliseconds / 10 : Self.retryMilliseconds)
                 // R13: without memory it lets the others go on.
                 if error.reason == .memoryFull { replica.givesUp = true }
+                if error == .copyIsAhead { (replica.givesUp, replica.isAhead) = (true, true) }
             }
         }
         let attempts = replicas[shard - 1].copyAttempts

@@ -32,10 +32,10 @@ extension ReplicationCoordinator {
         mark(shard)
     }
 
-    /// R16: the shard has gone on without this copy, or the registry has lost the views that filled it.
+    /// R16: the shard has gone on without records of this copy, or the registry has lost the views that filled it.
     func knowsMore(_ copy: CopyOrigin, than view: ShardView) -> Bool {
         if ablations.contains(.setAside) { return false }
-        if copy.newestView > view.number { return true }
+        if copy.isAhead || copy.newestView > view.number { return true }
         guard let gap = view.gap, copy.streamStart < gap.view else { return false }
         let own = [incarnation] + (registrations[node]?.node.disk?.incarnations ?? [])
         return !gap.merged.contains(where: own.contains)

@@ -57,10 +57,10 @@ extension ReplicationCoordinator {
         for replica in view.replicas + view.recovering + view.former.map(\.replica) where replica.node != node {
             _ = peer(replica.node)
         }
-        let wasPrimary = isPrimary(replicas[shard - 1])
         let mine = view.replica(node).flatMap { $0.incarnation == incarnation && incarnation > 0 ? $0 : nil }
         let joined = mine?.joined ?? 0
         if joined != replicas[shard - 1].joined { replace(shard, joined: joined, view) }
+        let wasPrimary = isPrimary(replicas[shard - 1])
         change(shard) { [changeCount, now, node] replica in
             replica.view = view
             replica.revision = revision
@@ -97,7 +97,8 @@ extension ReplicationCoordinator {
         if old.joined > 0 {
             actions.append(.drop(shard))
             published[shard - 1] = nil
-            copy = copy ?? CopyOrigin(streamStart: old.view?.streamStart ?? 0, isInTheWay: old.givesUp)
+            let streamStart = old.view?.streamStart ?? 0
+            copy = copy ?? CopyOrigin(streamStart: streamStart, isInTheWay: old.givesUp, isAhead: old.isAhead)
             if ablations.contains(.keepCopy) {
                 actions.append(.eraseCopy(shard))
                 copy = nil

@@ -7,7 +7,11 @@ extension ReplicationCoordinator {
     func state(of replica: Replica) -> ShardState {
         let isWanted = map?.members(of: replica.shard).contains(node) == true
         guard replica.joined > 0, let view = replica.view else { return isWanted ? .waiting : .absent }
-        if view.member(node) == nil || !view.recovering.isEmpty { return .joining }
+        if view.member(node) == nil { return .joining }
+        if !view.recovering.isEmpty {
+            let waits = isLost(view, replica) || !unmerged(view, replica).allSatisfy { isInContact($0.node) }
+            return waits ? .waiting : .joining
+        }
         return isWanted && !isLeaving ? .serving : .leaving
     }
 
@@ -15,7 +19,7 @@ extension ReplicationCoordinator {
     func awaited(_ replica: Replica) -> [String] {
         guard let view = replica.view, [.waiting, .joining].contains(state(of: replica)) else { return [] }
         if isLost(view, replica) { return awaitedCopies(of: view, replica) }
-        return view.members.map(\.node).filter { $0 != node && !isInContact($0) }
+        return (view.members + unmerged(view, replica)).map(\.node).filter { $0 != node && !isInContact($0) }
     }
 
     // MARK: A copy that will not come back
@@ -70,7 +74,7 @@ extension ReplicationCoordinator {
         }
         let without = granting(request, replica)
         let serving = view.members.filter { !hasLostMemory($0, without) && ($0.node == node || isInContact($0.node)) }
-        guard serving.isEmpty else {
+        guard serving.isEmpty || isLost(view, without) else {
             return no("shard \(request.shard) goes on with \(serving.map(\.node).listed); nothing to do")
         }
         return RecoverResponse(text: consequence(view, without), applies: true)
@@ -80,7 +84,7 @@ extension ReplicationCoordinator {
     private func consequence(_ view: ShardView, _ replica: Replica) -> String {
         let shard = "shard \(replica.shard)"
         let others = view.members.filter { !hasLostMemory($0, replica) }.map(\.node)
-        let awaited = others.isEmpty ? awaitedCopies(of: view, replica) : others
+        let awaited = isLost(view, replica) ? awaitedCopies(of: view, replica) : others
         if !awaited.isEmpty { return "\(shard) then waits for \(awaited.listed): what is not there is lost" }
         let missing = awaitedMissingDisks(of: view, replica)
         if !missing.isEmpty { return "\(shard) then waits for the missing disk of \(missing.listed)" }

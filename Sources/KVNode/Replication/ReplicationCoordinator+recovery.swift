@@ -4,9 +4,29 @@ import KVSharding
 /// The next view of a shard whose members have all lost their memory (R10).
 extension ReplicationCoordinator {
     /// Silence, or a refused connection, never means that memory was lost; nor does the end of a process that has a
-    /// disk.
+    /// disk. A view that recovers serves nobody, and is also lost with a source.
     func isLost(_ view: ShardView, _ replica: Replica) -> Bool {
         view.members.allSatisfy { hasLostMemory($0, replica) }
+            || unmerged(view, replica).contains { isGone($0, replica) }
+    }
+
+    /// The sources of a recovery whose copies this node still has to merge.
+    func unmerged(_ view: ShardView, _ replica: Replica) -> [ShardView.Replica] {
+        guard isPrimary(replica) else { return [] }
+        return view.recovering.filter { $0.node != node && !replica.gathered.contains($0.node) }
+    }
+
+    /// The process that a recovery chose as a source will not answer. Its successor may have another disk, or none, so
+    /// the recovery begins again.
+    private func isGone(_ source: ShardView.Replica, _ replica: Replica) -> Bool {
+        registrations[source.node]?.node.process != source.process || !hasCopy(source)
+            || replica.givenUp.contains(source.node)
+    }
+
+    /// Whether the recovery of this view has chosen this process as a source.
+    func isSource(of shard: Int, in number: UInt64) -> Bool {
+        guard let view = replicas[shard - 1].view, view.number == number else { return false }
+        return view.recovering.contains { $0.process == process } || ablations.contains(.sourceProcess)
     }
 
     func hasLostMemory(_ member: ShardView.Replica, _ replica: Replica) -> Bool {
@@ -35,10 +55,11 @@ extension ReplicationCoordinator {
     }
 
     func decideAfterLoss(_ view: ShardView, _ replica: Replica, _ wanted: [String]) -> Decision {
-        guard wanted.contains(node), let registration = registrations[node] else { return .stay }
+        guard wanted.contains(node) || isPrimary(replica), let registration = registrations[node] else { return .stay }
         guard isRecoverable(view, replica), replica.copy?.isBeingSetAside != true else { return .wait }
         var sources = completeDisks(of: view, replica)
         if sources.isEmpty { sources = olderCopies(of: view, replica) }
+        for index in sources.indices { sources[index].process = registrations[sources[index].node]?.node.process ?? 0 }
         var next = emptyView(after: view, wanted)
         if !sources.isEmpty {
             // The node with the best copy has the least to fetch.
