@@ -7,14 +7,6 @@ package import KVWire
 /// its trouble will pass is asked again later. If no member of the view can be reached, the other nodes are asked: they
 /// tell the newest view.
 package struct ReadPlan<Request: RequestMessage>: CallPlan {
-    private struct Candidate {
-        let node: String
-        var isUnderWay = false
-        var failures = 0
-        /// When it may be asked; nil = not any more.
-        var askAt: UInt64? = 0
-    }
-
     package let deadline: UInt64
     package let hold: Hold?
     private let request: Request
@@ -24,7 +16,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     private let fault: @Sendable (Request.Response) -> RPCError?
 
     private var route: Route?
-    private var candidates: [Candidate] = []
+    private var candidates: [ReadCandidate] = []
     private var hasOthers = false
     /// The nodes that were asked, by the request's number.
     private var asked: [String] = []
@@ -160,7 +152,16 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
 
     private mutating func add(_ nodes: [String]) {
         for node in nodes where !candidates.contains(where: { $0.node == node }) {
-            candidates.append(Candidate(node: node))
+            candidates.append(ReadCandidate(node: node))
         }
     }
+}
+
+/// A node that a read may ask. It is outside the generic type, so that code for its arrays is specialized.
+private struct ReadCandidate {
+    let node: String
+    var isUnderWay = false
+    var failures = 0
+    /// When it may be asked; nil = not any more.
+    var askAt: UInt64? = 0
 }

@@ -23,18 +23,12 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         case ended
     }
 
-    private struct Attempt {
-        let request: SentRequest
-        var isUnderWay = true
-        var cancel: (@Sendable () -> Void)?
-    }
-
     private struct State {
         var phase = Phase.ready
         var plan: Plan
         var route: Route?
         var opening: Opening?
-        var attempts: [Attempt] = []
+        var attempts: [CallAttempt] = []
         /// The earliest timer that has yet to fire, in milliseconds.
         var timerAt = UInt64.max
         var isLookingForView = false
@@ -132,10 +126,10 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             case .ask(let name, _):
                 let node = client.nodes.state(of: name)
                 let request = SentRequest(Plan.Request.method, to: node, at: now, isHeld: state.plan.hold != nil)
-                state.attempts.append(Attempt(request: state.opening?.request ?? request))
+                state.attempts.append(CallAttempt(request: state.opening?.request ?? request))
             case .offer(let name, _):
                 let request = SentRequest(.replicateSet, to: client.nodes.state(of: name), at: now)
-                state.attempts.append(Attempt(request: request))
+                state.attempts.append(CallAttempt(request: request))
             case .wait, .end: break
             }
             return (step, state.attempts.count - 1)
@@ -269,4 +263,11 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         for cleanUp in ended.2 { cleanUp() }
         ended.tell(ended.1)
     }
+}
+
+/// One request of a call. It is outside the generic type, so that code for its arrays is specialized.
+private struct CallAttempt {
+    let request: SentRequest
+    var isUnderWay = true
+    var cancel: (@Sendable () -> Void)?
 }

@@ -7,24 +7,6 @@ internal import KVWire
 /// looks for a newer view, and also sends the call through another member. A replicating client first offers a Set to
 /// all replicas (S10).
 struct WritePlan<Request: MutationRequest>: CallPlan {
-    private struct Attempt {
-        enum Path: Equatable {
-            /// The incarnation is 0 while no view is known.
-            case primary(incarnation: UInt64)
-            /// Through another member, which forwards it.
-            case detour
-            /// A ReplicateSet.
-            case offer
-        }
-
-        let node: String
-        var path: Path
-        let view: UInt64
-        let sentAt: UInt64
-        var isUnderWay = true
-        var error: RPCError?
-    }
-
     /// The first round of a replicated Set.
     private struct Offer {
         let request: ReplicateSetRequest
@@ -47,7 +29,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     /// The shard whose series has the call's id.
     private var shard: Int?
 
-    private var attempts: [Attempt] = []
+    private var attempts: [WriteAttempt] = []
     private var offer: Offer?
     /// An attempt ended without a clear answer: the write may have happened.
     private var isInDoubt = false
@@ -171,13 +153,13 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     private var shortWait: UInt64 { max(1, attemptMilliseconds / 10) }
 
     /// Without a view each node in turn counts as the primary, until one answers or tells the view.
-    private mutating func primary(_ route: Route) -> (String, Attempt.Path) {
-        let unknown = Attempt.Path.primary(incarnation: 0)
+    private mutating func primary(_ route: Route) -> (String, WriteAttempt.Path) {
+        let unknown = WriteAttempt.Path.primary(incarnation: 0)
         guard route.hasView else {
             let nodes = route.members + route.others
             return (nodes[turn % nodes.count], unknown)
         }
-        let (node, path) = (route.nodes[0].name, Attempt.Path.primary(incarnation: route.primaryIncarnation))
+        let (node, path) = (route.nodes[0].name, WriteAttempt.Path.primary(incarnation: route.primaryIncarnation))
         for index in attempts.indices where attempts[index].node == node && attempts[index].path == unknown {
             attempts[index].path = path
         }
@@ -186,10 +168,10 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
 
     private mutating func ask(
         _ node: String,
-        _ path: Attempt.Path,
+        _ path: WriteAttempt.Path,
         _ context: CallContext
     ) -> CallStep<Request, MutationResponse> {
-        attempts.append(Attempt(node: node, path: path, view: context.route.view, sentAt: context.now))
+        attempts.append(WriteAttempt(node: node, path: path, view: context.route.view, sentAt: context.now))
         let isForwarded = path == .detour || isUnreachable && !context.route.hasView
         request.view = isForwarded ? View.Number.none : context.route.view
         return .ask(node: node, hold?.shorten(request, now: context.now) ?? request)
@@ -227,11 +209,11 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         }
         guard let offer, context.now < offer.until else { return nil }
         guard let node = self.offer?.unasked.popFirst() else { return .wait(until: offer.until) }
-        attempts.append(Attempt(node: node, path: .offer, view: offer.request.set.view, sentAt: context.now))
+        attempts.append(WriteAttempt(node: node, path: .offer, view: offer.request.set.view, sentAt: context.now))
         return .offer(node: node, offer.request)
     }
 
-    private mutating func failed(_ attempt: Attempt, _ error: RPCError, _ context: CallContext) {
+    private mutating func failed(_ attempt: WriteAttempt, _ error: RPCError, _ context: CallContext) {
         failures.removeAll { $0.node == attempt.node }
         failures.append(CallFailure.Replica(node: attempt.node, error: error))
         if error.mayHaveExecuted || error.code == .unknown { isInDoubt = true }
@@ -278,4 +260,23 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         retries += 1
         detourAt = retryAt
     }
+}
+
+/// One request of a write. It is outside the generic type, so that code for its arrays is specialized.
+private struct WriteAttempt {
+    enum Path: Equatable {
+        /// The incarnation is 0 while no view is known.
+        case primary(incarnation: UInt64)
+        /// Through another member, which forwards it.
+        case detour
+        /// A ReplicateSet.
+        case offer
+    }
+
+    let node: String
+    var path: Path
+    let view: UInt64
+    let sentAt: UInt64
+    var isUnderWay = true
+    var error: RPCError?
 }

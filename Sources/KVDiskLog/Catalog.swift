@@ -70,12 +70,12 @@ struct Catalog: Sendable {
         try disk.flushNames()
         isCommitted = true
         hasManifestRoom = false
-        try? makeManifestRoom()
+        try? makeManifestRoom(textBytes: bytes.count)
     }
 
     /// Reserves space for the next manifests, so that they can be written on a full disk too.
-    private mutating func makeManifestRoom() throws(DiskError) {
-        let room = (manifest.text.utf8.count / 4096 + 2) * 4096
+    private mutating func makeManifestRoom(textBytes: Int) throws(DiskError) {
+        let room = (textBytes / 4096 + 2) * 4096
         for name in Manifest.names { _ = try disk.open(name + ".new", room: room) }
         hasManifestRoom = true
     }
@@ -195,7 +195,7 @@ struct Catalog: Sendable {
     }
 
     mutating func fillReserve() throws(DiskError) {
-        if !hasManifestRoom { try makeManifestRoom() }
+        if !hasManifestRoom { try makeManifestRoom(textBytes: manifest.text.utf8.count) }
         while !hasReserve || fullness != nil { try makeSpare() }
     }
 

@@ -143,6 +143,7 @@ extension ShardView {
                 + (replica.hasDisk ? ", \"disk\"]" : "]")
         }
         func list(_ replicas: [Replica]) -> String { replicas.map(item).joined(separator: ", ") }
+        func numbers(_ values: [UInt64]) -> String { "[\(values.map { String($0) }.joined(separator: ", "))]" }
         func names(_ names: [String]) -> String { "[\(names.map(JSONText.quoted).joined(separator: ", "))]" }
         var text =
             "{\"view\": \(number), \"began\": \(began), \"members\": [\(list(members))], \"joining\": [\(list(joining))]"
@@ -152,10 +153,10 @@ extension ShardView {
         }
         if !recovering.isEmpty { text += ", \"recovering\": [\(list(recovering))]" }
         if !former.isEmpty {
-            text += ", \"former\": [\(list(former.map(\.replica)))], \"leftIn\": \(former.map(\.leftIn))"
-            text += ", \"leftAt\": \(former.map(\.wallMilliseconds))"
+            text += ", \"former\": [\(list(former.map(\.replica)))], \"leftIn\": \(numbers(former.map(\.leftIn)))"
+            text += ", \"leftAt\": \(numbers(former.map(\.wallMilliseconds)))"
         }
-        if let gap { text += ", \"gap\": \(gap.view), \"merged\": \(gap.merged)" }
+        if let gap { text += ", \"gap\": \(gap.view), \"merged\": \(numbers(gap.merged))" }
         if minMembers > 1 { text += ", \"minMembers\": \(minMembers)" }
         if memorySince > 0 { text += ", \"memorySince\": \(memorySince)" }
         return Array((text + "}").utf8)

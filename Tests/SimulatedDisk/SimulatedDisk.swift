@@ -112,15 +112,15 @@ package final class SimulatedDisk: Disk {
 
     /// One system call.
     func call<Result: Sendable>(
-        _ action: String,
+        _ action: @autoclosure () -> String,
         canFail: Bool = true,
         _ body: (inout State) throws(DiskError) -> Result
     ) throws(DiskError) -> Result {
         try state.withLock { (state) throws(DiskError) in
             state.callsUntilCut = max(0, state.callsUntilCut - 1)
-            if state.callsUntilCut == 0 { throw DiskError(action, "no power") }
+            if state.callsUntilCut == 0 { throw DiskError(action(), "no power") }
             state.callCount += 1
-            if canFail, state.fails() { throw DiskError(action, "input/output error") }
+            if canFail, state.fails() { throw DiskError(action(), "input/output error") }
             return try body(&state)
         }
     }
@@ -141,7 +141,7 @@ extension SimulatedDisk.State {
     mutating func makeRoom(_ bytes: Int, for inode: Int, _ name: String) throws(DiskError) {
         let missing = bytes - inodes[inode]!.room
         if missing <= 0 { return }
-        if usedBytes + missing > faults.capacity {
+        if faults.capacity < Int.max, usedBytes + missing > faults.capacity {
             throw DiskError("make room for \(name)", "no space left", isFull: true)
         }
         inodes[inode]!.extend(to: bytes)

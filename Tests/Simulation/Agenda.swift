@@ -1,46 +1,59 @@
 /// The simulated world's events, in the order of their times; those of one time in the order they were planned.
 struct Agenda {
+    /// Only integers, so that the heap moves it without counting references.
     private struct Event {
         var time: UInt64
         var number: UInt64
-        var action: () -> Void
+        /// Its index in `slots`.
+        var slot: Int
 
-        func precedes(_ other: Event) -> Bool { (time, number) < (other.time, other.number) }
+        func precedes(_ other: Event) -> Bool { time == other.time ? number < other.number : time < other.time }
+    }
+
+    /// A function that is itself an array's element is wrapped anew on each way in and out.
+    private struct Slot {
+        var action: () -> Void = {}
     }
 
     private var heap: [Event] = []
+    private var slots: [Slot] = []
+    private var freeSlots: [Int] = []
     private var lastNumber: UInt64 = 0
 
     mutating func plan(at time: UInt64, _ action: @escaping () -> Void) {
         lastNumber += 1
-        heap.append(Event(time: time, number: lastNumber, action: action))
-        var child = heap.count - 1
-        while child > 0, heap[child].precedes(heap[(child - 1) / 2]) {
-            heap.swapAt(child, (child - 1) / 2)
+        let event = Event(time: time, number: lastNumber, slot: freeSlots.popLast() ?? slots.count)
+        if event.slot == slots.count { slots.append(Slot()) }
+        slots[event.slot].action = action
+        var child = heap.count
+        heap.append(event)
+        while child > 0, event.precedes(heap[(child - 1) / 2]) {
+            heap[child] = heap[(child - 1) / 2]
             child = (child - 1) / 2
         }
+        heap[child] = event
     }
 
     /// The next event that is due at `time` at the latest.
     mutating func next(until time: UInt64) -> (time: UInt64, action: () -> Void)? {
         guard let first = heap.first, first.time <= time else { return nil }
         let last = heap.removeLast()
-        if !heap.isEmpty {
-            heap[0] = last
-            siftDown()
-        }
-        return (first.time, first.action)
+        if !heap.isEmpty { replaceFirst(with: last) }
+        let action = slots[first.slot].action
+        slots[first.slot] = Slot()
+        freeSlots.append(first.slot)
+        return (first.time, action)
     }
 
-    private mutating func siftDown() {
+    private mutating func replaceFirst(with event: Event) {
         var parent = 0
-        while true {
+        while 2 * parent + 1 < heap.count {
             var least = 2 * parent + 1
-            guard least < heap.count else { return }
             if least + 1 < heap.count, heap[least + 1].precedes(heap[least]) { least += 1 }
-            guard heap[least].precedes(heap[parent]) else { return }
-            heap.swapAt(least, parent)
+            guard heap[least].precedes(event) else { break }
+            heap[parent] = heap[least]
             parent = least
         }
+        heap[parent] = event
     }
 }

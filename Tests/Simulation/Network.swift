@@ -50,8 +50,12 @@ package struct Network {
 
         init(_ packet: Packet) {
             (link, isAnswer) = (packet.link, packet.isAnswer)
-            let lanes: [Method: Int] = [.heartbeat: 1, .store: 2, .gather: 3, .getShardContents: 3]
-            number = lanes[packet.method] ?? 0
+            switch packet.method {
+            case .heartbeat: number = 1
+            case .store: number = 2
+            case .gather, .getShardContents: number = 3
+            default: number = 0
+            }
         }
     }
 
@@ -74,10 +78,11 @@ package struct Network {
     /// When a message arrives that the link alone would deliver at `time`.
     mutating func arrival(of packet: Packet, at time: UInt64) -> UInt64 {
         if conditions.reorders { return time }
-        let lane = Lane(packet)
-        let time = max(time, lastArrivals[lane] ?? 0)
-        lastArrivals[lane] = time
-        return time
+        func advance(_ last: inout UInt64) -> UInt64 {
+            last = max(last, time)
+            return last
+        }
+        return advance(&lastArrivals[Lane(packet), default: 0])
     }
 
     mutating func cut(_ link: Link, holds: Bool) {

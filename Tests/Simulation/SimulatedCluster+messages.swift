@@ -17,12 +17,7 @@ extension SimulatedCluster {
         timeoutMilliseconds: UInt64,
         _ done: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
-        var (request, timeoutMilliseconds) = (request, timeoutMilliseconds)
-        if var page = request as? GetShardContentsRequest, page.copy != nil {
-            page.maxPageBytes = maxCopyPageBytes ?? page.maxPageBytes
-            timeoutMilliseconds = copyTimeoutMilliseconds ?? timeoutMilliseconds
-            request = page as! Request
-        }
+        let (request, timeoutMilliseconds) = limitingCopies(request, timeoutMilliseconds)
         let there = Network.Packet(link: Link(sender, name), request: request, isAnswer: false)
         let back = Network.Packet(link: Link(name, sender), request: request, isAnswer: true)
         var isDone = false
@@ -35,6 +30,7 @@ extension SimulatedCluster {
             transmit(back) { finish(.failure(RPCError(.unavailable, message, reason: reason))) }
         }
         after(timeoutMilliseconds) {
+            if isDone { return }
             finish(.failure(RPCError(.deadlineExceeded, "no answer from \(name)", reason: .indeterminate)))
         }
         // A connection leads from one process to another one.
@@ -74,12 +70,24 @@ extension SimulatedCluster {
         }
     }
 
+    /// The request and its timeout, with the limits that are set for a page of a copy.
+    private func limitingCopies<Request: RequestMessage>(_ request: Request, _ timeout: UInt64) -> (Request, UInt64) {
+        guard var page = pageOfCopy(request) else { return (request, timeout) }
+        page.maxPageBytes = maxCopyPageBytes ?? page.maxPageBytes
+        return (page as! Request, copyTimeoutMilliseconds ?? timeout)
+    }
+
+    private func pageOfCopy<Request: RequestMessage>(_ request: Request) -> GetShardContentsRequest? {
+        guard Request.method == .getShardContents, let page = request as? GetShardContentsRequest else { return nil }
+        return page.copy == nil ? nil : page
+    }
+
     private static let writes: [Method] = [.set, .delete, .replicateSet, .increment, .touch, .transact, .lock]
 
     private func observe<Request: RequestMessage>(_ request: Request, _ result: Result<Request.Response, RPCError>) {
         switch result {
         case .success(let response):
-            guard (request as? GetShardContentsRequest)?.copy != nil else { return }
+            guard pageOfCopy(request) != nil else { return }
             copiedRecords += (response as! GetShardContentsResponse).values.count
         case .failure(let error):
             guard error.reason == .tooOld, let key = (request as? any MutationRequest)?.key else { return }

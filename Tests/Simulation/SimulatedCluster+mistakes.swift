@@ -22,13 +22,6 @@ extension SimulatedCluster {
         ends[first.number] = instant()
     }
 
-    func living(_ name: String, _ number: UInt64) -> SimulatedProcess? {
-        if let process = processes[name], process.number == number { return process }
-        return twins[name].flatMap { $0.process.number == number ? $0.process : nil }
-    }
-
-    func lives(_ process: SimulatedProcess) -> Bool { living(process.name, process.number) != nil }
-
     func process(of name: String, reachedFrom sender: String) -> SimulatedProcess? {
         if let twin = twins[name], twin.callers.contains(sender) { return twin.process }
         return processes[name]

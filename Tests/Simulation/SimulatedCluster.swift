@@ -18,9 +18,15 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var network: Network
     package var registry: SimulatedRegistry
     package private(set) var now = SimulatedCluster.beginning
-    package internal(set) var processes: [String: SimulatedProcess] = [:]
+    package internal(set) var processes: [String: SimulatedProcess] = [:] {
+        didSet { indexProcesses() }
+    }
     /// Earlier processes that still run, on another machine than their node's newest one.
-    var twins: [String: (process: SimulatedProcess, callers: Set<String>)] = [:]
+    var twins: [String: (process: SimulatedProcess, callers: Set<String>)] = [:] {
+        didSet { indexProcesses() }
+    }
+    /// `processes` and `twins` by their numbers: nearly every event asks for one.
+    private var numbered: [SimulatedProcess?] = []
     /// What happened, for people; empty unless it `isLogging`.
     package private(set) var events: [String] = []
     /// What nodes reported, in order.
@@ -230,6 +236,17 @@ package final class SimulatedCluster: @unchecked Sendable {
     }
 
     // MARK: Processes
+
+    func living(_ number: UInt64) -> SimulatedProcess? { Int(number) < numbered.count ? numbered[Int(number)] : nil }
+
+    func lives(_ process: SimulatedProcess) -> Bool { living(process.number) != nil }
+
+    private func indexProcesses() {
+        var all = [SimulatedProcess?](repeating: nil, count: Int(lastProcess) + 1)
+        for process in processes.values { all[Int(process.number)] = process }
+        for twin in twins.values { all[Int(twin.process.number)] = twin.process }
+        numbered = all
+    }
 
     package func start(_ name: String) {
         lastProcess += 1

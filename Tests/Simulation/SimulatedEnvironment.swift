@@ -23,7 +23,7 @@ final class SimulatedEnvironment: NodeEnvironment, @unchecked Sendable {
 
     /// Runs `body` when the process is awake, if it still lives.
     private func then(_ body: @escaping () -> Void) {
-        cluster.living(name, process)?.whenAwake(body)
+        cluster.living(process)?.whenAwake(body)
     }
 
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) {
@@ -36,11 +36,11 @@ final class SimulatedEnvironment: NodeEnvironment, @unchecked Sendable {
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        let (asker, timeout) = (cluster.living(name, process), UInt64(timeoutMilliseconds))
+        let (asker, timeout) = (cluster.living(process), UInt64(timeoutMilliseconds))
         cluster.send(request, from: name, as: asker, to: node, timeoutMilliseconds: timeout) { result in
             self.then {
                 completion(result)
-                self.cluster.living(self.name, self.process)?.planPass()
+                self.cluster.living(self.process)?.planPass()
             }
         }
     }

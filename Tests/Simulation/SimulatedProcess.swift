@@ -134,10 +134,11 @@ package final class SimulatedProcess {
         let time = now + milliseconds
         guard time < nextPass else { return }
         nextPass = time
-        environment.after(milliseconds: milliseconds) { [pass = Pass(process: self)] in pass.process?.endPass(time) }
+        environment.after(milliseconds: milliseconds) { [pass = Pass(process: self)] in pass.process.endPass(time) }
     }
 
-    private struct Pass: @unchecked Sendable { weak var process: SimulatedProcess? }
+    /// The environment runs nothing for a process that has ended.
+    private struct Pass: @unchecked Sendable { unowned let process: SimulatedProcess }
 
     private func endPass(_ time: MonotonicTime) {
         guard time == nextPass else { return }

@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import Foundation
 internal import KVHistory
 internal import KVNode
 internal import Simulation
@@ -51,15 +52,18 @@ struct SimulateCommand: AsyncParsableCommand {
     func run() async throws {
         if eachRule { return try await leaveOutEachRule() }
         var totals = Totals()
-        var bad: [SimulatedHistory.Report] = []
+        var firstBad: (seed: UInt64, events: [String])?
         await forEachHistory(without: Set(unsafeOff)) { report in
             totals.add(report)
-            if !report.isGood { bad.append(report) }
+            if report.isGood { return true }
+            // Not buffered, so that a long run shows it at once.
+            FileHandle.standardOutput.write(Data("\(Self.problems(of: report))\n".utf8))
+            if report.scenario.seed <= (firstBad?.seed ?? UInt64.max) {
+                firstBad = (report.scenario.seed, report.events)
+            }
             return true
         }
-        if verbose && bad.isEmpty { print(totals.story.joined(separator: "\n")) }
-        for report in bad.sorted(by: { $0.scenario.seed < $1.scenario.seed }) { print(Self.problems(of: report)) }
-        if verbose, let first = bad.first { print(first.events.joined(separator: "\n")) }
+        if verbose { print((firstBad?.events ?? totals.story).joined(separator: "\n")) }
         let seeds = "\(seed)…\(seed &+ UInt64(histories - 1))"
         print("seeds \(seeds): \(totals.line)")
         if let result {
@@ -73,7 +77,7 @@ struct SimulateCommand: AsyncParsableCommand {
             )
             try page.add([("revision", revision), ("seeds", seeds)] + totals.columns)
         }
-        if !bad.isEmpty { throw ExitCode(1) }
+        if firstBad != nil { throw ExitCode(1) }
     }
 
     /// Random histories often need these. Tests/SimulationTests has a story for each other rule.
