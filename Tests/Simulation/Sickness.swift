@@ -1,6 +1,7 @@
 internal import KVCore
 internal import KVHistory
 internal import KVSharding
+internal import KVWire
 
 /// The only fault of a history: one node is sick for a while, and each shard has three replicas.
 package struct Sickness: Sendable {
@@ -23,6 +24,8 @@ package struct Sickness: Sendable {
         case throttled
         /// A client does not reach it. Nobody may go.
         case clientCut
+        /// Its connections lose packets, and each stands still until TCP has sent them again.
+        case stalls
     }
 
     package var kind: Kind
@@ -63,12 +66,20 @@ extension Scenario {
 
 /// Makes a node sick, and judges the copies: the healthy nodes stay members.
 final class SickNode {
+    /// One direction of a connection.
+    private struct Lane: Hashable {
+        var link: Link
+        var method: KVWire.Method
+        var isAnswer: Bool
+    }
+
     private let cluster: SimulatedCluster
     private let scenario: Scenario
     private let sickness: Sickness
     private var random: SeededRandom
     /// The nodes that a view may drop.
     private var faulty: Set<String> = []
+    private var stalled: Set<Lane> = []
     private var isStopped = false
     private(set) var failures: [String] = []
 
@@ -120,6 +131,17 @@ final class SickNode {
         case .clientCut:
             faulty = []
             cut([Link(node, "c1"), Link("c1", node)])
+        case .stalls:
+            cluster.network.holds = { [unowned self] packet in
+                stalled.contains(Lane(link: packet.link, method: packet.method, isAnswer: packet.isAnswer))
+            }
+            for link in from + to {
+                for method in [KVWire.Method.heartbeat, .store] {
+                    for isAnswer in [false, true] {
+                        transmit(on: Lane(link: link, method: method, isAnswer: isAnswer), timeout: lease / 5)
+                    }
+                }
+            }
         }
     }
 
@@ -132,6 +154,16 @@ final class SickNode {
     private func block(_ links: Set<Link>) {
         if random.chance(0.5) { return cluster.network.refused = links }
         cluster.network.holds = { !$0.isAnswer && links.contains($0.link) }
+    }
+
+    /// A lost packet holds up its lane for the timeout, which doubles with each loss in a row.
+    private func transmit(on lane: Lane, timeout: Int) {
+        if random.chance(0.3) {
+            stalled.insert(lane)
+            return later(timeout...timeout) { self.transmit(on: lane, timeout: 2 * timeout) }
+        }
+        if stalled.remove(lane) != nil { cluster.release(butHold: cluster.network.holds) }
+        later(lease / 10...lease / 5) { self.transmit(on: lane, timeout: self.lease / 5) }
     }
 
     private func flap(_ links: [Link]) {

@@ -352,6 +352,30 @@ import Testing
         #expect(story.members == (rule == nil ? ["n2", "n3"] : ["n1", "n3"]), story.log)
     }
 
+    /// R8: n2 loses n3 for a moment. Then n1 loses n3, and is late at n2. n3 is slow to act.
+    @Test func theNodeThatFailedLastGoes() throws {
+        let story = try Story(["n1", "n2", "n3"])
+        let cluster = story.cluster
+        cluster.run(milliseconds: 3000)
+        cluster.registry.cutOff = ["n3"]
+        cluster.network.refused = [Link("n2", "n3")]
+        cluster.run(milliseconds: 300)
+        cluster.network.refused = [Link("n1", "n3"), Link("n3", "n1")]
+        cluster.network.slow[Link("n1", "n2")] = 210...210
+        cluster.run(milliseconds: 1700)
+        cluster.registry.cutOff = []
+        cluster.run(milliseconds: 1300)
+        #expect(story.members == ["n2", "n3"], story.log)
+    }
+
+    /// R8
+    @Test func ofTwoNodesThatGetNoAnswersTheFirstGoesOn() throws {
+        let story = try Story(["n2", "n1"])
+        story.cluster.network.holds = { $0.isAnswer }
+        story.cluster.run(milliseconds: 6000)
+        #expect(story.members == ["n1"], story.log)
+    }
+
     /// R8: all requests arrive, but n1 gets no answer. The third node is dead.
     @Test(arguments: [nil, Ablation.deafness], [["n1", "n2"], ["n1", "n2", "n3"]])
     func aNodeThatGetsNoAnswersGoes(without rule: Ablation?, nodes: [String]) throws {

@@ -17,9 +17,9 @@ struct Peer: Sendable {
     var askingProcess: UInt64 = 0
     /// When its last heartbeat arrived that did not complain of missing answers.
     var hearsAt = MonotonicTime.zero
-    /// When it last failed to answer this node.
+    /// When it last failed to answer this node in time.
     var troubledAt: MonotonicTime?
-    /// The nodes that have lately failed to answer it.
+    /// The nodes that have lately failed to answer it in time, the latest first.
     var troubled: [String] = []
     /// Until when it lets this node read, and which of its processes said so.
     var grantUntil = MonotonicTime.zero

@@ -157,18 +157,29 @@ extension ReplicationCoordinator {
         let peer = peers[peerIndex[member.node]!]
         // The member lives, and this node cannot reach it. The member will drop this node.
         let isAsking = peer.askingProcess == member.process && now < peer.askedAt + times.lease
-        if isAsking && peer.askedAt > peer.contactAt + times.silence { return true }
+        if isAsking && peer.askedAt > peer.contactAt + times.silence {
+            if others.count(where: { now < peers[$0].askedAt + times.lease }) > 1 { return true }
+            // If the member gets no answers either, it waits too. Then the first name acts first.
+            let wait = node < member.node ? times.isolation : 2 * times.isolation
+            return now < max(peer.hearsAt, learnedAt, awakeAt) + wait
+        }
         return others.count > 1 && now < max(learnedAt, min(peer.contactAt, peer.askedAt), awakeAt) + times.isolation
     }
 
-    /// R8: no other node has trouble with this member, so the fault may be this node's.
+    /// R8: no other node blames this member, so the fault may be this node's.
     private func isDisputed(_ member: ShardView.Replica) -> Bool {
         let others = knownPeers.map { peers[$0] }.filter { $0.name != member.node }
         guard !others.isEmpty, !isOver(member), !ablations.contains(.dispute) else { return false }
         let heard = others.filter { now < $0.contactAt + times.isolation }
-        if heard.contains(where: { $0.troubled.contains(member.node) }) { return false }
+        // Of the two, a third node blames the one that failed it last. Only a fresh answer tells which one that is.
+        let isBlamed = heard.contains { third in
+            let blamed = third.troubled.first { $0 == member.node || $0 == node }
+            return blamed == member.node && now <= third.contactAt + times.silence
+        }
+        if isBlamed { return false }
         // They hear the member better than this node. So the member stays, and drops this node if it has to.
-        if heard.contains(where: { $0.troubled.contains(node) }) { return true }
+        let named = heard.flatMap(\.troubled)
+        if named.contains(node) && !named.contains(member.node) { return true }
         let peer = peers[peerIndex[member.node]!]
         let isStuck = now < peer.stuckUntil
         let since = max(awakeAt, min(peer.contactAt, peer.hearsAt, isStuck ? peer.stuckSince : .max))
@@ -243,7 +254,7 @@ extension ReplicationCoordinator {
         return now > heardAt + times.silence || now < peers[index].stuckUntil || isMute(index)
     }
 
-    /// It has lately failed to answer this node.
+    /// It has lately answered this node late, or not at all.
     func isTroubled(_ peer: Peer) -> Bool { peer.troubledAt.map { now < $0 + times.isolation } ?? false }
 
     /// Its requests do not arrive, or their answers do not. So it can neither get a grant nor send writes.

@@ -58,6 +58,10 @@ extension ReplicationCoordinator {
             }
         case .success(let response):
             noteLink(index, sentAt: sentAt, failure: nil)
+            // R8: TCP turns lost packets into late answers.
+            if sentAt > awakeAt, now >= sentAt + times.heartbeat {
+                peers[index].troubledAt = max(sentAt, peers[index].troubledAt ?? .zero)
+            }
             let isNew = peers[index].process != response.process
             heard(of: index, process: response.process)
             if peers[index].contactAt == .zero { markAll() }
@@ -152,7 +156,8 @@ extension ReplicationCoordinator {
         heard(of: index, process: request.process)
         (peers[index].askedAt, peers[index].askingProcess) = (now, request.process)
         if !request.isUnanswered { peers[index].hearsAt = now }
-        response.troubled = peers.filter { isTroubled($0) && map?.nodes[$0.name] != nil }.map(\.name)
+        let troubled = peers.filter { isTroubled($0) && map?.nodes[$0.name] != nil }
+        response.troubled = troubled.sorted { ($0.troubledAt ?? .zero) > ($1.troubledAt ?? .zero) }.map(\.name)
         let known = request.knownProcess == process ? request.knownChange : 0
         let isBehind = request.knownProcess != process || known < changeCount
         if isBehind { response.views = replicas.compactMap { $0.change > known ? $0.viewEntry : nil } }
