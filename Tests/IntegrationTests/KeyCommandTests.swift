@@ -23,6 +23,8 @@ extension ProcessTests {
                 ("transact then set a 1 and set b 2", 2, ""), ("keys {t}a --sizes", 0, "3\t{t}a\n"),
                 ("watch {t}a --existing --count 1", 0, "set {t}a abc\n"), ("delete --prefix {t}", 2, ""),
                 ("get {t}n", 0, "-5"), ("delete --prefix {t} --yes", 0, ""), ("keys", 0, "n\n"),
+                ("keys --prefix n", 0, "n\n"), ("keys --prefix x", 0, ""), ("touch n --ttl 10m", 0, ""),
+                ("touch n --ttl none", 0, ""), ("ttl n", 0, "none\n"),
             ]
             for step in steps {
                 let result = try await start(step.command.split(separator: " ").map(String.init), cluster).finish()

@@ -58,6 +58,8 @@ import Testing
         (["stress", "--ttl", "-1s"], "--ttl must not be negative"),
         (["incr", "k", "-x"], "Unknown option '-x'"), (["incr", "k", "x"], "not a whole number"),
         (["incr", "k", "1", "2"], "Unexpected argument '2'"),
+        (["touch", "k"], "Give the TTL once"), (["touch", "k", "1m", "--ttl", "2m"], "Give the TTL once"),
+        (["keys", "a", "--prefix", "b"], "Give either <prefix> or --prefix"),
         (["stress", "--value-bytes", "2GiB"], "must be at most 1GiB"),
         (["set", "k", "two", "words"], "quote a value that has spaces"),
         (["set", "k", "v", "--tiemout", "5s"], "Did you mean '--timeout'?"),

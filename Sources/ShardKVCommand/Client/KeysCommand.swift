@@ -20,15 +20,23 @@ struct KeysCommand: AsyncParsableCommand {
     @Argument(help: "Only the keys that begin with this. It is no pattern: * has no special meaning.")
     var prefix: String?
 
+    @Option(name: .customLong("prefix"), help: ArgumentHelp("The same as <prefix>.", valueName: "prefix"))
+    var prefixOption: String?
+
     @Flag(help: "Print the size of each value in bytes, and a tab, before its key.")
     var sizes = false
 
     @OptionGroup var options: ClientOptions
 
+    func validate() throws {
+        if prefix != nil, prefixOption != nil { throw ValidationError("Give either <prefix> or --prefix") }
+    }
+
     func run() async throws {
+        let wanted = prefix ?? prefixOption ?? ""
         try await options.withAccess { access in
             var (lines, isEmpty) = ([UInt8](), true)
-            for try await item in try access.keys(withPrefix: RawArgument.bytes(of: prefix ?? "")) {
+            for try await item in try access.keys(withPrefix: RawArgument.bytes(of: wanted)) {
                 isEmpty = false
                 if sizes { lines += "\(item.valueBytes)\t".utf8 }
                 lines += Quoting.reply(item.key) + [UInt8(ascii: "\n")]
@@ -37,7 +45,7 @@ struct KeysCommand: AsyncParsableCommand {
                 lines = []
             }
             try StandardStream.output.write(lines)
-            if isEmpty, prefix?.last == "*" { StandardStream.note("a prefix is no pattern: leave out the *") }
+            if isEmpty, wanted.last == "*" { StandardStream.note("a prefix is no pattern: leave out the *") }
         }
     }
 }

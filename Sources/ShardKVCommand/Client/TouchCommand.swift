@@ -10,7 +10,7 @@ struct TouchCommand: AsyncParsableCommand {
 
             EXAMPLES
               shardkv touch session:17 30m
-              shardkv touch greeting none
+              shardkv touch greeting --ttl none
             """
     )
 
@@ -18,7 +18,14 @@ struct TouchCommand: AsyncParsableCommand {
     var key: String
 
     @Argument(help: "The TTL with its unit: 250ms, 60s, 7d; or none.")
-    var ttl: TimeToLive
+    var ttl: TimeToLive?
+
+    @Option(
+        name: .customLong("ttl"),
+        parsing: .unconditional,
+        help: ArgumentHelp("The same as <ttl>.", valueName: "ttl")
+    )
+    var ttlOption: TimeToLive?
 
     @OptionGroup var conditions: ConditionOptions
 
@@ -26,8 +33,15 @@ struct TouchCommand: AsyncParsableCommand {
 
     @OptionGroup var options: ClientOptions
 
+    func validate() throws {
+        if (ttl == nil) == (ttlOption == nil) {
+            throw ValidationError("Give the TTL once, such as 10m or none: after the key, or with --ttl")
+        }
+    }
+
     func run() async throws {
-        let touch = KeyOperation.touch(RawArgument.bytes(of: key), ttl: ttl.duration, if: conditions.condition)
+        let duration = (ttl ?? ttlOption)?.duration
+        let touch = KeyOperation.touch(RawArgument.bytes(of: key), ttl: duration, if: conditions.condition)
         let result = try await options.withAccess(durability.apply) { try await $0.perform(touch) }
         if result.isRefused { throw CommandFailure.conditionFailed }
         if !result.wasFound { throw CommandFailure("nothing has changed: the key has no value", exitCode: 1) }
