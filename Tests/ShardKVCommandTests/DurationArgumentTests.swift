@@ -43,6 +43,14 @@ import Testing
         #expect(duration.defaultValueDescription == expected)
     }
 
+    @Test(arguments: [
+        ("599915ms", "9m59s"), ("1500ms", "1s"), ("999ms", "999ms"), ("1h", "1h"), ("90061s", "1d1h1m1s"),
+        ("none", "none"),
+    ])
+    func roundsATTL(_ text: String, _ expected: String) {
+        #expect(TimeToLive(argument: text)?.roundedDescription == expected)
+    }
+
     @Test func nanosecondsSaturate() {
         #expect(Duration.seconds(2).saturatedNanoseconds == 2_000_000_000)
         #expect(Duration.seconds(-2).saturatedNanoseconds == 0)
@@ -50,7 +58,7 @@ import Testing
     }
 
     @Test(arguments: [("30", Duration.seconds(30)), ("1m", .seconds(60)), ("0.5", .milliseconds(500)), ("0", .zero)])
-    func secondsNeedNoUnitWhereTheOptionNamesThem(_ text: String, _ expected: Duration) throws {
+    func waitReadyTakesADurationOrSeconds(_ text: String, _ expected: Duration) throws {
         #expect(try WaitSeconds(text).duration == expected)
     }
 

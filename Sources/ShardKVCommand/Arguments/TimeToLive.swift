@@ -34,4 +34,17 @@ struct TimeToLive: Hashable, Sendable, ExpressibleByArgument, CustomStringConver
 
     /// As a user would write it.
     var description: String { duration?.shortDescription ?? Self.forEver }
+
+    /// For people to read: `9m59s`. From a second on, it is rounded down to seconds.
+    var roundedDescription: String {
+        guard let duration, duration >= .seconds(1) else { return description }
+        let units: [(name: String, seconds: Int64)] = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)]
+        var rest = duration.components.seconds
+        var text = ""
+        for unit in units where rest >= unit.seconds {
+            text += "\(rest / unit.seconds)\(unit.name)"
+            rest %= unit.seconds
+        }
+        return text
+    }
 }

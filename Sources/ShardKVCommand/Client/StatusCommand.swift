@@ -16,13 +16,16 @@ struct StatusCommand: AsyncParsableCommand {
               shardkv status
               shardkv status --watch
               shardkv status --json
-              shardkv status --wait-ready 30
+              shardkv status --wait-ready 30s
             """
     )
 
     @Option(
         parsing: .unconditional,
-        help: "Wait up to so many seconds until every node answers and serves all its shards; exit code 2 if not.",
+        help: ArgumentHelp(
+            "Wait so long (30s, 2m) until every node answers and serves all its shards; exit code 2 if not.",
+            valueName: "duration"
+        ),
         transform: WaitSeconds.init
     )
     var waitReady: WaitSeconds?
@@ -88,13 +91,13 @@ struct StatusCommand: AsyncParsableCommand {
     }
 }
 
-/// `30` or `30s`: the option's name says seconds.
+/// A duration such as `30s`. A bare number means seconds.
 struct WaitSeconds {
     let duration: Duration
 
     init(_ text: String) throws {
         guard let duration = Duration(parsing: text) ?? Duration(parsing: text + "s") else {
-            throw ValidationError("a number of seconds, or a duration such as 30s or 1m")
+            throw ValidationError("give a duration such as 30s or 2m")
         }
         guard duration >= .zero else { throw ValidationError("it must not be negative") }
         self.duration = duration

@@ -6,7 +6,8 @@ struct TTLCommand: AsyncParsableCommand {
         commandName: "ttl",
         abstract: "Print what is left of a key's TTL.",
         discussion: """
-            It prints a duration such as 1500ms, or none. Exit code 1, and no output, if the key has no value.
+            It prints a duration such as 9m59s, or none. From a second on it rounds down to seconds; get --show-ttl \
+            is exact. Exit code 1, and no output, if the key has no value.
 
             EXAMPLES
               shardkv ttl session:17
@@ -21,6 +22,6 @@ struct TTLCommand: AsyncParsableCommand {
     func run() async throws {
         let ttl = try await options.withAccess { try await $0.ttl(of: RawArgument.bytes(of: key)) }
         guard let ttl else { throw CommandFailure.notFound }
-        try StandardStream.output.write("\(ttl)\n")
+        try StandardStream.output.write("\(ttl.roundedDescription)\n")
     }
 }
