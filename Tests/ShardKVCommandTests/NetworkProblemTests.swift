@@ -85,6 +85,18 @@ import Testing
         #expect(cluster.lines == ["\(summary): start it, or \(replace)"])
     }
 
+    /// `/readyz` has only the status of its own node.
+    @Test func oneNodeAloneDoesNotBlameTheNetworkForANodeThatHasEnded() throws {
+        func lines(hasEnded: Bool) throws -> [String] {
+            var cluster = try ObservedCluster(nodes: 3)
+            cluster.silence("n2", hasEnded: hasEnded)
+            return ClusterStatus(map: cluster.map, nodes: [cluster.status.nodes[0]]).problems.map(\.text)
+        }
+        let (ended, silent) = (try lines(hasEnded: true), try lines(hasEnded: false))
+        #expect(ended == ["n2 has ended, or its port refuses connections: start it, or see shardkv status"])
+        #expect(silent == ["n1 does not reach n2: check the network between them"])
+    }
+
     @Test func onlyTheCommandDoesNotReachANode() throws {
         var cluster = try ObservedCluster(nodes: 3)
         cluster.statuses["n3"] = nil

@@ -247,6 +247,17 @@ extension Problem {
         )
     }
 
+    /// The node was not asked, and the others that were asked have evidence that its process has ended.
+    package static func nodeEnded(_ node: String) -> Problem {
+        Problem(
+            .nodeDown,
+            .warning,
+            nodes: [node],
+            "\(node) has ended, or its port refuses connections",
+            remedy: "start it, or see shardkv status"
+        )
+    }
+
     /// Most nodes are silent. They may be healthy, and serve all shards on the other side of a partition.
     package static func minority(_ answering: [String], silent: [String]) -> Problem {
         Problem(

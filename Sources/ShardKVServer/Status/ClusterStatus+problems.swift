@@ -18,7 +18,9 @@ extension ClusterStatus {
         problems += down.map {
             .nodeDown($0, shardCount: map.shards(of: $0).count, hasEnded: hasEnded($0), isPlanned: isPlanned)
         }
-        problems += shardsOutOfReach(without: Set(down)) + linkProblems(without: Set(absent))
+        let ended = endedUnaskedNodes
+        problems += ended.map { Problem.nodeEnded($0) }
+        problems += shardsOutOfReach(without: Set(down)) + linkProblems(without: Set(absent + ended))
         for node in nodes where node.isRefusal {
             if case .failure(let failure) = node.answer {
                 problems.append(.callerRefused(by: node.name, failure.message))
@@ -45,6 +47,15 @@ extension ClusterStatus {
     private var isComplete: Bool { nodes.count == map.nodes.count }
 
     private var absentNodes: [String] { nodes.filter { $0.isSilent && witness(of: $0.name) == nil }.map(\.name) }
+
+    /// Nodes that were not asked, and whose links are lost because they have ended.
+    private var endedUnaskedNodes: [String] {
+        let asked = Set(nodes.map(\.name))
+        let lost = Set(statuses.flatMap(\.peers).filter(\.isLost).map(\.node))
+        return map.nodeNames.filter { name in
+            lost.contains(name) && !asked.contains(name) && hasEnded(name) && witness(of: name) == nil
+        }
+    }
 
     /// A node that exchanges heartbeats with this one, in at least one direction.
     func witness(of name: String) -> String? {
