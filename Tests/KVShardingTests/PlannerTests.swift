@@ -42,6 +42,14 @@ import Testing
         #expect(try cluster.settle() == 32)
     }
 
+    @Test func noReplacementIsPromisedWithoutASpareNode() throws {
+        var cluster = try PlannerModel(nodes: 3)
+        cluster.set("n1", to: .silent)
+        #expect(try cluster.settle() == 0 && cluster.reasons == [.noSpare(nodes: ["n1"], others: 2)])
+        cluster.start()
+        #expect(try cluster.settle() == 0 && cluster.reasons == [.silent(nodes: ["n1"])])
+    }
+
     @Test func aNodeThatItsPeersKeepIsNotDead() throws {
         var cluster = try PlannerModel(nodes: 5)
         cluster.planner.conditions["n1"] = .overdue

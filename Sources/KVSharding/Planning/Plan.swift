@@ -12,6 +12,8 @@ package struct Plan: Sendable, Equatable {
         case paused
         /// They have not been away for long enough, or other nodes still hear them.
         case silent(nodes: [String])
+        /// They are silent, and the other nodes are too few to take their replicas.
+        case noSpare(nodes: [String], others: Int)
         case returned(nodes: [String])
         case tooManySilent(nodes: [String], of: Int)
         case noLiveMember(shards: [Int])
@@ -66,6 +68,12 @@ extension Plan.Reason {
             (
                 "the planner replaces \(nodes.listed) after \(Self.text(policy.replaceAfterMilliseconds)) of silence",
                 "to do it now, run shardkv node remove \(nodes.joined(separator: " "))"
+            )
+        case .noSpare(let nodes, let others):
+            (
+                "the planner cannot replace \(nodes.listed), since \(policy.replicas) replicas need as many other "
+                    + "nodes, and it has \(others)",
+                "bring \(nodes.listed) back, or start another node"
             )
         case .returned(let nodes):
             (

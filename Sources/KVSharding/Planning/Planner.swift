@@ -181,12 +181,19 @@ private struct Round {
             placement.balance(copies: true)
             if placement.lists == placement.original, !isCopying { placement.spreadPrimaries() }
         }
-        if !awaited.isEmpty { reasons.append(.silent(nodes: awaited.map { names[$0] })) }
+        if !awaited.isEmpty { reasons.append(reason(awaiting: awaited)) }
         if !stuck.isEmpty { reasons.append(.noTarget(shards: Set(stuck).sorted().map { $0 + 1 })) }
         if !placement.fullNodes.isEmpty { reasons.append(.full(nodes: placement.fullNodes.sorted().map { names[$0] })) }
         // That is news only where it holds something back.
         let waiting = returned.filter { !stuck.isEmpty || !used.contains($0) }
         if !waiting.isEmpty, input.map != nil { reasons.append(.returned(nodes: waiting.map { names[$0] })) }
+    }
+
+    /// It promises a replacement only if enough other nodes run.
+    private func reason(awaiting awaited: [Int]) -> Plan.Reason {
+        let nodes = awaited.map { names[$0] }
+        let others = names.indices.filter { conditions[$0].answers && !placement.nodes[$0].isLeaving }.count
+        return others < input.policy.replicas ? .noSpare(nodes: nodes, others: others) : .silent(nodes: nodes)
     }
 
     private var isCopying: Bool { names.indices.contains { incoming[$0] > 0 && conditions[$0].answers } }

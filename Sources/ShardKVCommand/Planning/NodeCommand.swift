@@ -70,8 +70,10 @@ struct NodeCommand: ParsableCommand {
                     count
                         + names.count { map.members(of: shard).contains($0) || record.views[shard]?.member($0) != nil }
                 }
-                let lines =
-                    ["\(left) replica\(left == 1 ? " is" : "s are") left on \(names.listed)"] + status.plannerNotes
+                // The planner's notes are a round old, so they may advise this very command.
+                let command = "shardkv node remove \(names.joined(separator: " "))"
+                let notes = status.plannerNotes.filter { !$0.hasSuffix(command) }
+                let lines = ["\(left) replica\(left == 1 ? " is" : "s are") left on \(names.listed)"] + notes
                 for line in lines where !told.contains(line) { StandardStream.note(line) }
                 told = lines
                 if patience.isOver(progress: status.copyProgress) {
