@@ -1,0 +1,22 @@
+import ShardKV
+import Testing
+
+extension ProcessTests {
+    /// The Swift program of the README. `ReadmeTextTests` checks that this is its text.
+    @Suite(.serialized, .timeLimit(.minutes(5)))
+    struct ReadmeTests {
+        @Test func theSwiftProgramRuns() async throws {
+            let cluster = try await Cluster.withTags()
+            defer { withExtendedLifetime(cluster) {} }
+            let (first, second) = ("127.0.0.1:\(cluster.port("n1"))", "127.0.0.1:\(cluster.port("n2"))")
+
+            let client = try ShardKVClient(configuration: .init(shardMap: .servers([first, second])))
+            try await client.set("color", "green", ttl: .seconds(60))
+            let color = try await client.get("color", as: String.self)  // nil = no such key
+            let visits = try await client.increment("visits")
+
+            #expect(color == "green" && visits == 1)
+            await client.close()
+        }
+    }
+}
