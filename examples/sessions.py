@@ -7,15 +7,16 @@ from http.cookies import SimpleCookie
 from urllib.parse import parse_qs
 from wsgiref.simple_server import make_server
 
-from shardkv import Client, Options
+from shardkv import Client, Do, If, Options
 
 IDLE = timedelta(minutes=30)
 client = Client(options=Options(timeout=10))
 
 
 def log_in(user: str) -> str:
-    session = secrets.token_urlsafe()
-    generation = client.increment(f"generation:{user}", 0)
+    session, key = secrets.token_urlsafe(), f"generation:{user}"
+    first = [Do.set(key, secrets.token_hex(8)), Do.get(key)]
+    generation = client.transact([If.absent(key)], then=first, otherwise=[Do.get(key)]).results[-1].decode()
     client.set(f"session:{session}", f"{generation} {user}", ttl=IDLE)
     return session
 
@@ -33,7 +34,7 @@ def log_out(session: str) -> None:
 
 
 def log_out_everywhere(user: str) -> None:
-    client.increment(f"generation:{user}")
+    client.delete(f"generation:{user}")
 
 
 def application(request, respond):
@@ -43,6 +44,7 @@ def application(request, respond):
     if route == ("POST", "/login"):
         form = parse_qs(request["wsgi.input"].read(int(request.get("CONTENT_LENGTH") or 0)).decode())
         user = form.get("user", ["guest"])[0]  # Check the password here.
+        # Behind HTTPS, add "; Secure".
         headers.append(("Set-Cookie", f"session={log_in(user)}; HttpOnly; SameSite=Lax"))
         text = f"welcome, {user}"
     elif not cookie or not (user := user_of(cookie.value)):

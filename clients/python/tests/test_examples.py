@@ -107,6 +107,22 @@ def test_the_calls_of_the_table_run(healthy: RealCluster) -> None:
                 assert "durability" in call and "disk" in error.message, call
 
 
+def test_no_session_returns_after_log_out_everywhere(healthy: RealCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SHARDKV_URL", healthy.url)
+    program = runpy.run_path(str(ROOT / "examples" / "sessions.py"))
+    log_in, user_of = program["log_in"], program["user_of"]
+    with program["client"] as client, ThreadPoolExecutor(4) as pool:
+        old = list(pool.map(log_in, ["eve"] * 4))
+        assert [user_of(session) for session in old] == ["eve"] * 4
+        renewals = pool.map(user_of, old * 10)
+        program["log_out_everywhere"]("eve")
+        assert set(renewals) <= {"eve", None}
+        for _ in range(2):
+            assert user_of(log_in("eve")) == "eve"
+            assert [user_of(session) for session in old] == [None] * 4
+            client.delete("generation:eve")  # As when its shard restarts empty.
+
+
 def test_many_callers_get_exactly_their_limit_and_their_balance_while_a_node_dies(real: RealCluster) -> None:
     admit = runpy.run_path(str(ROOT / "examples" / "rate_limiter.py"))["admit"]
     deposit = runpy.run_path(str(ROOT / "examples" / "idempotency.py"))["deposit"]
