@@ -49,5 +49,11 @@ def test_the_first_session_and_the_python_program(tmp_path: Path) -> None:
         expected = "".join(line for line in session.splitlines() if not line.startswith("$ "))
         (tmp_path / "session").write_text(script)
         assert re.fullmatch(re.escape(expected).replace("…", ".*"), printed("bash", "-e", "session").replace("\n", ""))
+        (restart,) = re.findall(r"`(shardkv server --shardmap [^`]*)`", here(README))
+        environment["PATH"] = f"{tmp_path}/.build/release:{environment['PATH']}"
+        node = stack.enter_context(subprocess.Popen(restart.split(), cwd=tmp_path, env=environment))
+        stack.callback(node.kill)
+        printed("shardkv", "status", "--shardmap", here(MAP), "--wait-ready", "60s")
+        assert README.count("```") == 2 * 4, "a new block needs a test; ReadmeTests.swift runs the Swift block"
         (program,) = blocks("python", here(README))
         assert printed(sys.executable, "-c", f"{program}print(color, visits)") == "b'green' 2\n"
