@@ -19,6 +19,7 @@ output=$(realpath -m "${1:-$(dirname "$0")/../.build/package}")
 program=${SHARDKV_BINARY:+$(realpath "$SHARDKV_BINARY")}
 cd "$(dirname "$0")/.."
 install_missing dpkg-deb:dpkg ldd:libc-bin gzip:gzip patchelf:patchelf umoci:umoci python3:python3-venv
+python3 -c 'import ensurepip' 2>/dev/null || fail "Python's module venv is missing; run apt-get install python3-venv"
 
 if [ -z "$program" ]; then
     step "release build"
