@@ -23,6 +23,8 @@ final class WriteJudge {
     /// By shard: the writes that must be there, with the instants of their answers.
     private var writes: [Int: [(key: [UInt8], acknowledged: UInt64)]] = [:]
     private var holders: [Int: [String: Holder]] = [:]
+    /// By shard: the nodes from which a map has taken it. A node may act on that map after the next one is in force.
+    private var released: [Int: Set<String>] = [:]
     /// The first view of each shard's stream.
     private var streamStarts: [Int: UInt64] = [:]
 
@@ -57,6 +59,7 @@ final class WriteJudge {
     func note(_ shard: Int, _ view: ShardView, wanted: [String]) {
         let now = cluster.instant()
         streamStarts[shard] = view.streamStart
+        released[shard, default: []].formUnion(Set(view.replicas.map(\.node)).subtracting(wanted))
         var known = holders[shard] ?? [:]
         if view.gap?.view == view.number {
             let lost = known.filter { !lives($0.value, $0.key) }.keys
@@ -71,7 +74,8 @@ final class WriteJudge {
         for (name, holder) in known {
             known[name]?.until = min(holder.until, now)
             // A node erases its copy when the map's nodes are complete, and when its memory does not suffice.
-            let isSuperfluous = !view.former.contains { $0.replica.node == name } && !wanted.contains(name)
+            let isUnwanted = !wanted.contains(name) || released[shard]?.contains(name) == true
+            let isSuperfluous = isUnwanted && !view.former.contains { $0.replica.node == name }
             if isSuperfluous || scenario.memoryLimits[name] != nil { known[name] = nil }
             // R15: a process without a disk that leaves in order to end gives up its copy.
             let isListed = (view.replicas + view.recovering + view.former.map(\.replica)).contains { $0.node == name }
@@ -89,6 +93,8 @@ final class WriteJudge {
             guard let view = cluster.view(of: shard) else { continue }
             let needed = map.members(of: shard) + (view.replicas + view.former.map(\.replica)).map(\.node)
             holders[shard] = holders[shard]?.filter { needed.contains($0.key) }
+            let others = (view.replicas + view.former.map(\.replica)).map(\.node)
+            released[shard, default: []].formUnion(Set(others).subtracting(map.members(of: shard)))
         }
     }
 
