@@ -197,6 +197,25 @@ import Testing
         #expect(cluster.view(of: 1)?.former == [])
     }
 
+    /// R10: a map releases the copy of a paused node, and the next map wants that node again.
+    @Test func aRecoveryUsesItsOwnCopyThatNoViewLists() throws {
+        let story = try Story(["n1", "n2"])
+        let cluster = story.cluster
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+        drop("n2", story)
+        cluster.registry.cutOff = ["n2"]
+        cluster.publish(try makeMap([["n1"]]))
+        #expect(cluster.run(atMost: 2000) { cluster.view(of: 1)?.former == [] }, story.log)
+        cluster.crash("n1")
+        cluster.publish(try makeMap([["n2"]]))
+        cluster.registry.cutOff = []
+        cluster.start("n1")
+        cluster.run(milliseconds: 100)
+        cluster.resume("n2")
+        cluster.run(milliseconds: 5000)
+        #expect(cluster.get("key", on: "n2") == "value", story.log)
+    }
+
     private func startWithoutVolumes(without rule: Ablation?) throws -> Story {
         let story = try Story(["n1", "n2"], without: rule) { $0.hasDisks = true }
         #expect(story.cluster.set("key", "value", on: "n1") == "done")

@@ -151,7 +151,7 @@ extension ReplicationCoordinator {
         let owners = (map?.members(of: replica.shard) ?? []).filter {
             registrations[$0]?.node.disk?.incarnation ?? 0 > 0
         }
-        return keepers(of: view).union(owners).sorted().compactMap { name in
+        return keepers(of: view).union(owners + [node]).sorted().compactMap { name in
             guard name == node ? replica.copy != nil || replica.joined > 0 : isInContact(name),
                 let registration = registrations[name]
             else { return nil }
