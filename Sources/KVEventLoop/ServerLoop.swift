@@ -67,6 +67,9 @@ struct ServerLoop: ~Copyable {
     private var owesGoAway = false
 
     static let bufferBytes = 256 << 10
+    /// While several connections are busy, a pass looks for more events so often before it ends. Then their writes
+    /// share one message to each replica.
+    private static let extraPollsMax = 3
     /// An idle loop wakes this often.
     private static let longestWaitMilliseconds: UInt64 = 1000
     /// The period of the check for passed deadlines, which scans all connections.
@@ -113,6 +116,7 @@ struct ServerLoop: ~Copyable {
         var nextMaintenance = LoopTime.zero
         var pause = 0
         var nextEvent = 0
+        var extraPolls = 0
         var accessRevision = handler.accessRevision
         callGuard = handler.makeCallGuard()
 
@@ -148,6 +152,11 @@ struct ServerLoop: ~Copyable {
             }
             answerCrossConnectionBatch(handler: handler)
             if !turns.isEmpty { takeTurn(handler: handler) }
+            if eventCount > 1, extraPolls < Self.extraPollsMax, !isOverdue, turns.isEmpty {
+                (extraPolls, pause) = (extraPolls + 1, 0)
+                continue
+            }
+            extraPolls = 0
             pause = endPass(handler)
             if !trials.isEmpty { judgeTrials(handler) }
             if !isDraining, gauges.isDraining.load(ordering: .acquiring) { beginDraining(handler) }
