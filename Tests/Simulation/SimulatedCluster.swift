@@ -381,7 +381,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         guard view.began == view.number else { return }
         // R10 takes a node's new process for the end of its earlier one.
         for member in old.members where twins[member.node]?.process.number == member.process { endTwin(member.node) }
-        let leavesOlder = !view.recovering.isEmpty
+        let leavesOlder = view.loss?.disks.isEmpty == false
         loss.remains = leavesOlder ? .older : .nothing
         // The first one that merged them may have ended before it had all, and the copies may be lost since.
         // `WriteJudge` sees to it that none is left out.

@@ -216,6 +216,28 @@ import Testing
         #expect(cluster.get("key", on: "n2") == "value", story.log)
     }
 
+    /// R14: n2 has erased its copy, but its disk still has the record when the shard begins empty.
+    @Test(arguments: [nil, Ablation.cleanBegin]) func erasedRecordsDoNotComeBack(without rule: Ablation?) throws {
+        let story = try Story(["n1", "n2"], without: rule) { ($0.hasDisks, $0.unaskedCheckpoints) = (true, []) }
+        let cluster = story.cluster
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+        cluster.flushesUnasked = false
+        cluster.publish(try makeMap([["n1"]]))
+        story.waitForMembers(["n1"])
+        cluster.crash("n1", isDark: true)
+        cluster.run(milliseconds: 2000)
+        cluster.publish(try makeMap([["n2"]]))
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.recover(1, without: "n1", on: "n2").contains("begins EMPTY"), story.log)
+        cluster.flushesUnasked = rule == nil
+        #expect(cluster.run(atMost: 10_000) { cluster.processes["n2"]?.node.state(of: 1) == .serving }, story.log)
+        cluster.flushesUnasked = true
+        cluster.crash("n2")
+        cluster.start("n2")
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.get("key", on: "n2") == (rule == nil ? "nothing" : "value"), story.log)
+    }
+
     private func startWithoutVolumes(without rule: Ablation?) throws -> Story {
         let story = try Story(["n1", "n2"], without: rule) { $0.hasDisks = true }
         #expect(story.cluster.set("key", "value", on: "n1") == "done")

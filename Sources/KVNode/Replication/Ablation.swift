@@ -30,6 +30,8 @@ package enum Ablation: String, Sendable, CaseIterable {
     case diskIncarnation = "disk-incarnation"
     /// R10: a shard goes on by itself though its members have started without their disks.
     case missingDisks = "missing-disks"
+    /// R14: a shard begins empty while a disk still has its erased records.
+    case cleanBegin = "clean-begin"
     /// R10: any process of a node answers for the copy that a recovery wants from that node.
     case sourceProcess = "source-process"
     /// R10: older copies are merged without regard to the horizon of the newest one.

@@ -59,6 +59,11 @@ extension ReplicationCoordinator {
         guard isRecoverable(view, replica), replica.copy?.isBeingSetAside != true else { return .wait }
         var sources = completeDisks(of: view, replica)
         if sources.isEmpty { sources = olderCopies(of: view, replica) }
+        let copies = sources.map(\.node).sorted()
+        // R14: a disk may still have records that were erased. So one node begins, and first cleans its disk.
+        if sources.isEmpty, wanted.contains(where: hasDisk), !ablations.contains(.cleanBegin) {
+            sources = [self.replica(of: node, registration, joined: 0)]
+        }
         for index in sources.indices { sources[index].process = registrations[sources[index].node]?.node.process ?? 0 }
         var next = emptyView(after: view, wanted)
         if !sources.isEmpty {
@@ -77,7 +82,7 @@ extension ReplicationCoordinator {
             )
         }
         let hasLoss = next.began == next.number
-        next.loss = hasLoss ? loss(from: view, to: next) : view.loss
+        next.loss = hasLoss ? loss(of: view, copies: copies) : view.loss
         let leavesOut = holders(of: view).contains { $0.hasDisk && !isOnDisk($0) || replica.givenUp.contains($0.node) }
         let merged = Set(sources.compactMap { registrations[$0.node]?.incarnation } + [incarnation])
         next.gap = hasLoss || leavesOut ? .init(view: next.number, merged: merged.sorted()) : view.gap
@@ -94,12 +99,8 @@ extension ReplicationCoordinator {
         )
     }
 
-    private func loss(from view: ShardView, to next: ShardView) -> ShardView.Loss {
-        ShardView.Loss(
-            nodes: view.members.map(\.node).sorted(),
-            disks: next.recovering.map(\.node).sorted(),
-            wallMilliseconds: wall.milliseconds
-        )
+    private func loss(of view: ShardView, copies: [String]) -> ShardView.Loss {
+        ShardView.Loss(nodes: view.members.map(\.node).sorted(), disks: copies, wallMilliseconds: wall.milliseconds)
     }
 
     /// The replicas that had every acknowledged write. A primary that still merges the copies of others does not count.
