@@ -47,17 +47,7 @@ struct StatusCommand: AsyncParsableCommand {
             let deadline = ContinuousClock.now + (waitReady?.duration ?? .zero)
             var reader = try await StatusReader(client, options, waitingUntil: waitReady.map { _ in deadline })
             if watch { return try await show(&reader) }
-            var status = await reader.ask()
-            while !status.obstacles.isEmpty, ContinuousClock.now < deadline, !Task.isCancelled {
-                try? await Task.sleep(for: .milliseconds(100))
-                status = await reader.ask()
-            }
-            if status.mayDiffer {
-                try? await Task.sleep(for: Self.settlingTime)
-                let first = status
-                status = await reader.ask()
-                status.differing = status.differing(since: first)
-            }
+            let status = await ask(&reader, untilReadyOr: deadline)
             try StandardStream.output.write(json ? "\(status.json)\n" : status.text)
             if waitReady != nil {
                 if status.obstacles.isEmpty { return }
@@ -76,6 +66,24 @@ struct StatusCommand: AsyncParsableCommand {
 
     /// Longer than a write takes to reach all replicas.
     private static let settlingTime = Duration.seconds(1)
+
+    /// Nodes may seem ready for a moment, before they learn that they were dropped. So only the last look counts.
+    private func ask(_ reader: inout StatusReader, untilReadyOr deadline: ContinuousClock.Instant) async
+        -> ClusterStatus
+    {
+        while true {
+            let isLast = ContinuousClock.now >= deadline || Task.isCancelled
+            var status = await reader.ask()
+            if status.mayDiffer, isLast || status.obstacles.isEmpty {
+                try? await Task.sleep(for: Self.settlingTime)
+                let first = status
+                status = await reader.ask()
+                status.differing = status.differing(since: first)
+            }
+            if isLast || status.obstacles.isEmpty { return status }
+            try? await Task.sleep(for: .milliseconds(100))
+        }
+    }
 
     private func show(_ reader: inout StatusReader) async throws(CommandFailure) {
         var last: ClusterStatus?
