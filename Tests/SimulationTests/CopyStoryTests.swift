@@ -427,6 +427,20 @@ import Testing
         #expect(story.members == (rule == nil ? ["n2"] : ["n1", "n2"]), story.log)
     }
 
+    /// R8: n2 reaches n1, whose heartbeats do not reach n2 yet.
+    @Test func aNodeJoinsWhenTheMembersHearIt() throws {
+        let story = try Story(["n1", "n2"])
+        story.cluster.crash("n2", isDark: true)
+        story.waitForMembers(["n1"])
+        story.hold(.heartbeat, to: "n2")
+        let views = story.cluster.viewCount
+        story.cluster.start("n2")
+        story.cluster.run(milliseconds: 3000)
+        #expect(story.cluster.viewCount == views, story.log)
+        story.cluster.release()
+        settle(story)
+    }
+
     /// R8
     @Test func oneLateStoreDropsNobody() throws {
         let story = try Story(["n1", "n2"])

@@ -228,7 +228,10 @@ extension ReplicationCoordinator {
             guard ended.contains(earlier.process) else { return .wait }
             next.members.removeAll { $0 == earlier }
         }
-        guard next.members.allSatisfy({ isInContact($0.node) }) else { return .wait }
+        // R8: only a member that hears this node grants. Another one would drop it again.
+        guard next.members.allSatisfy({ isInContact($0.node) && now < peers[peerIndex[$0.node]!].grantUntil }) else {
+            return .wait
+        }
         next.joining.removeAll { $0.node == node }
         next.joining.append(self.replica(of: node, registration, joined: next.number))
         return .change(next)
