@@ -61,6 +61,16 @@ import Testing
         #expect(relay.connectionCount >= 2)
     }
 
+    @Test func requestsShareAConnection() async throws {
+        let server = try await EtcdServer()
+        let relay = try Relay(to: server.port)
+        defer { relay.close() }
+        let registry = EtcdRegistry(try EtcdAddress("etcd://127.0.0.1:\(relay.port)/test"))
+        for number in 1...20 { try await registry.put("k\(number)", "1") }
+        // A slow answer makes the call ask for the member's term, on another connection.
+        #expect(relay.connectionCount < 10)
+    }
+
     @Test func allEntriesAreReadOnce() async throws {
         let server = try await EtcdServer()
         let (writer, value) = (try server.registry(), String(repeating: "x", count: 1000))
@@ -85,8 +95,7 @@ import Testing
         defer { relay.close() }
         let registry = EtcdRegistry(try EtcdAddress("etcd://127.0.0.1:\(relay.port)/test"))
         var changes = registry.changes(since: 0).makeAsyncIterator()
-        // A read, a full read, the watch and a check.
-        try await eventually("the watch is open") { relay.connectionCount >= 4 }
+        try await eventually("the watch is open") { registry.state.withLock { $0.lastCheck != nil } }
         relay.loseAnswers()
         try await server.registry().put("a", "1")
         #expect(await changes.next()?.entries.map(\.key) == ["a"])

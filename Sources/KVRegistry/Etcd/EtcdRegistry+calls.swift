@@ -44,13 +44,10 @@ extension EtcdRegistry {
         timeout: Duration
     ) async throws(RegistryError) -> (answer: EtcdAnswer, wasRepeated: Bool) {
         let (events, sink) = AsyncStream.makeStream(of: Event.self)
-        // A task group would wait for attempts to connect to a dead member, which ignore cancellation.
-        var tasks = [
-            Task {
-                while (try? await Task.sleep(for: Self.hedgeTime)) != nil { sink.yield(.tick) }
-            }
-        ]
-        defer { for task in tasks { task.cancel() } }
+        // The call does not wait for the slower members. Their requests end by themselves, and leave their connections
+        // for later calls.
+        let ticks = Task { while (try? await Task.sleep(for: Self.hedgeTime)) != nil { sink.yield(.tick) } }
+        defer { ticks.cancel() }
         let (first, term) = state.withLock { ($0.member, $0.term) }
         var call = EtcdCall(endpoints: endpoints, first: first, term: term)
         let deadline = ContinuousClock.now + timeout
@@ -60,11 +57,9 @@ extension EtcdRegistry {
             for step in steps {
                 switch step {
                 case .send(let member):
-                    tasks.append(
-                        Task { sink.yield(.replied(member: member, await self.ask(member, path, body, timeout))) }
-                    )
+                    Task { sink.yield(.replied(member: member, await self.ask(member, path, body, timeout))) }
                 case .probe(let member):
-                    tasks.append(Task { sink.yield(.probed(member: member, term: await self.term(of: member))) })
+                    Task { sink.yield(.probed(member: member, term: await self.term(of: member))) }
                 case .succeed(let member, let answer, let wasRepeated):
                     state.withLock { ($0.member, $0.term) = (member, answer.term) }
                     return (answer, wasRepeated)
@@ -95,7 +90,7 @@ extension EtcdRegistry {
         var content = ByteBuffer()
         let status: UInt
         do {
-            let post = HTTPPost(endpoint: endpoint, tls: tls, path: path, body: body)
+            let post = HTTPPost(endpoint: endpoint, tls: tls, path: path, body: body, idle: idleConnections[member])
             status = try await post.send(timeout: TimeAmount(timeout)) {
                 content.writeImmutableBuffer($0)
                 return true

@@ -39,6 +39,8 @@ package final class EtcdRegistry: Registry {
 
     package let location: String
     let endpoints: [EtcdAddress.Endpoint]
+    /// For each endpoint.
+    let idleConnections: [IdleConnections]
     let messages: EtcdMessages
     let timeout: Duration
     let tls: TLS?
@@ -50,6 +52,7 @@ package final class EtcdRegistry: Registry {
         self.timeout = timeout
         location = "\(address)"
         endpoints = address.endpoints
+        idleConnections = endpoints.map { _ in IdleConnections() }
         messages = EtcdMessages(prefix: address.prefix)
         state = Mutex(State(member: .random(in: address.endpoints.indices)))
     }

@@ -3,8 +3,7 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
 
-/// A POST request over HTTP/1.1, on a connection of its own: so a request that could not be sent is told from an
-/// answer that was lost.
+/// A POST request over HTTP/1.1. It tells a request that could not be sent from an answer that was lost.
 struct HTTPPost {
     enum Failure: Error {
         /// Nothing was sent.
@@ -13,38 +12,45 @@ struct HTTPPost {
         case lost(String)
     }
 
-    private typealias Connection = NIOAsyncChannel<HTTPClientResponsePart, HTTPClientRequestPart>
-
-    static let connectTimeout = TimeAmount.seconds(2)
-
     var endpoint: EtcdAddress.Endpoint
     var tls: EtcdRegistry.TLS?
     var path: String
     var body: String
+    /// Nil = it has a connection of its own.
+    var idle: IdleConnections?
 
     /// - Parameters:
     ///   - timeout: for the answer, to its end; the connection closes then. Nil = no limit.
     ///   - receive: takes the next bytes of the answer, and returns false to close the connection.
     /// - Returns: the status code.
     func send(timeout: TimeAmount?, receive: (ByteBuffer) -> Bool) async throws(Failure) -> UInt {
-        let connection: Connection
+        let connection: HTTPConnection
         do {
-            connection = try await connect()
+            connection = if let open = await idle?.take() { open } else { try await .init(to: endpoint, tls: tls) }
         } catch {
             throw .unreachable(Self.describe(error))
         }
-        let channel = connection.channel
+        var isReusable = false
         let start = NIODeadline.now()
-        let timer = timeout.map { channel.eventLoop.scheduleTask(in: $0) { channel.close(promise: nil) } }
-        defer { timer?.cancel() }
+        let timer = timeout.map { connection.channel.eventLoop.scheduleTask(in: $0) { connection.close() } }
+        defer {
+            timer?.cancel()
+            if isReusable, let idle { idle.add(connection) } else { connection.close() }
+        }
         var failure = "the connection was closed"
         do {
-            let status = try await connection.executeThenClose { answer, request in
-                try Task.checkCancellation()
-                try await self.write(to: request)
-                return try await self.read(answer, receive)
+            try Task.checkCancellation()
+            var answerHead: HTTPResponseHead?
+            for try await part in connection.send(head, body: body) {
+                switch (part, answerHead) {
+                case (.head(let head), _): answerHead = head
+                case (.body(let bytes), let head?): if !receive(bytes) { return head.status.code }
+                case (.end, let head?):
+                    isReusable = head.isKeepAlive
+                    return head.status.code
+                case (_, nil): break
+                }
             }
-            if let status { return status }
         } catch {
             failure = Self.describe(error)
         }
@@ -55,46 +61,11 @@ struct HTTPPost {
         throw .lost(failure)
     }
 
-    /// - Returns: the status code; nil if the end is missing.
-    private func read(
-        _ answer: NIOAsyncChannelInboundStream<HTTPClientResponsePart>,
-        _ receive: (ByteBuffer) -> Bool
-    ) async throws -> UInt? {
-        var status: UInt?
-        for try await part in answer {
-            switch part {
-            case .head(let head): status = head.status.code
-            case .body(let bytes): if !receive(bytes) { return status }
-            case .end: return status
-            }
-        }
-        return nil
-    }
-
-    private func connect() async throws -> Connection {
-        try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-            .connectTimeout(Self.connectTimeout)
-            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .connect(host: endpoint.host, port: endpoint.port) { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    if let tls { try channel.pipeline.syncOperations.addHandler(tls(endpoint.host)) }
-                    try channel.pipeline.syncOperations.addHTTPClientHandlers()
-                    return try Connection(wrappingChannelSynchronously: channel)
-                }
-            }
-    }
-
-    private func write(to request: NIOAsyncChannelOutboundWriter<HTTPClientRequestPart>) async throws {
+    private var head: HTTPRequestHead {
         let headers: HTTPHeaders = [
             "Host": "\(endpoint)", "Content-Type": "application/json", "Content-Length": "\(body.utf8.count)",
-            "Connection": "close",
         ]
-        // At once: a server that has the whole body may answer and close before another part is written.
-        try await request.write(contentsOf: [
-            .head(HTTPRequestHead(version: .http1_1, method: .POST, uri: path, headers: headers)),
-            .body(.byteBuffer(ByteBuffer(string: body))),
-            .end(nil),
-        ])
+        return HTTPRequestHead(version: .http1_1, method: .POST, uri: path, headers: headers)
     }
 
     /// The error as a message for the user.
@@ -103,7 +74,8 @@ struct HTTPPost {
         case let error as NIOConnectionError:
             error.connectionErrors.last.map { describe($0.error) } ?? "the host name is not known"
         case let error as IOError: String(cString: strerror(error.errnoCode))
-        case ChannelError.connectTimeout: "no connection in \(connectTimeout.nanoseconds / 1_000_000_000) s"
+        case ChannelError.connectTimeout:
+            "no connection in \(HTTPConnection.connectTimeout.nanoseconds / 1_000_000_000) s"
         default: "\(error)"
         }
     }
