@@ -56,7 +56,7 @@ extension Node {
             }
             do throws(DiskError) {
                 if try !advance(&run!, log) { return true }
-                log.records.setNote(NodeNote.horizons, to: NodeNote.bytes(horizons))
+                noteHorizons(log)
                 // An entry of which the checkpoint has a part is whole in the log once its shard's lock is free.
                 for shard in 1...shardCount { withStream(shard) { _ in } }
                 try run!.files.finish()
@@ -174,8 +174,29 @@ extension Node {
         }
     }
 
-    /// For each shard, the version of the newest tombstone that the checkpoint lacks.
-    private var horizons: [UInt64] { (1...shardCount).map { stores(of: $0).map(\.horizon.rawValue).max() ?? 0 } }
+    /// Notes for each shard the version of the newest tombstone that the checkpoint lacks.
+    private func noteHorizons(_ log: NodeLog) {
+        replication.withLock { _ in
+            let horizons = (1...shardCount).map { shard -> UInt64 in
+                let store = withStream(shard) { $0.store }
+                return max(store?.horizon.rawValue ?? 0, kept[shard]?.store.horizon.rawValue ?? 0)
+            }
+            log.records.setNote(NodeNote.horizons, to: NodeNote.bytes(horizons))
+        }
+    }
+
+    /// R11: a horizon that came with a copy reaches the disk with the copy's records. The coordinator's lock orders the
+    /// changes of the note.
+    func noteHorizon(_ version: Version, of shard: Int) {
+        guard let log else { return }
+        replication.withLock { _ in
+            var horizons: [UInt64] = NodeNote.numbers(log.records.note(NodeNote.horizons) ?? [])
+            if horizons.count != shardCount { horizons = [UInt64](repeating: 0, count: shardCount) }
+            guard version.rawValue > horizons[shard - 1] else { return }
+            horizons[shard - 1] = version.rawValue
+            log.records.setNote(NodeNote.horizons, to: NodeNote.bytes(horizons))
+        }
+    }
 }
 
 /// Small facts that the log keeps beside the records.

@@ -82,7 +82,10 @@ struct ShardCopier: Sendable {
     }
 
     func raiseHorizon(to version: Version) -> Result<Void, RPCError> {
-        withStore { .success($0.raiseHorizon(to: version)) } ?? .failure(.replicaEnded)
+        guard let store = withStore({ $0 }) else { return .failure(.replicaEnded) }
+        store.raiseHorizon(to: version)
+        node.noteHorizon(version, of: shard)
+        return .success(())
     }
 
     /// Merges a page: the greater version of a key wins.
