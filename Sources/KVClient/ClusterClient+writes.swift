@@ -75,6 +75,7 @@ extension ClusterClient {
         try Self.check(key: request.key)
         retryBudget.count()
         guard let route = try route(of: request.key) else { return nil }
+        if !route.isConfirmed, replicates(request) { askForRouting(along: route) }
         // Writes also succeed without a view, but not by the shortest way.
         if !route.hasView, replicates(request) || route.nodes[0].isSilent {
             refreshView(of: route.shard, from: route.nodes[Int(route.nextTurn() % UInt64(route.nodes.count))].name)

@@ -75,6 +75,22 @@ extension ClusterClient {
         if hasMoved { noticeEpoch(epoch + 1) }
     }
 
+    /// S10: asks a node how it finds a key's shard, unless that is known or was asked a moment ago. No call waits.
+    func askForRouting(along route: Route) {
+        // No shard has the number 0.
+        guard routing.withLock({ $0.ofServers == nil }),
+            viewSearch.mayRefresh(0, now: time.monotonicMilliseconds, interval: attemptMilliseconds)
+        else { return }
+        let node = route.nodes[Int(route.nextTurn() % UInt64(route.nodes.count))].name
+        let timeout = UInt32(clamping: Self.fetchMilliseconds)
+        _ = sender.start(GetShardMapRequest(), to: node, timeoutMilliseconds: timeout) { result in
+            guard case .success(let response) = result, let map = try? ShardMap(json: response.json) else { return }
+            self.confirm(by: map)
+        }
+    }
+
+    func confirm(by serversMap: ShardMap) { routing.withLock { $0.confirm(by: serversMap) } }
+
     /// From the first server that answers.
     private func fetchMap() {
         let known = shardMap?.nodeNames ?? []
@@ -101,6 +117,7 @@ extension ClusterClient {
 
     private func take(_ response: GetShardMapResponse) {
         guard let map = try? ShardMap(json: response.json) else { preconditionFailure("`fault` has found a valid map") }
+        confirm(by: map)
         follow(map, epoch: response.epoch)
         for view in response.views { learn(view) }
         mapFetch.ended(nil)

@@ -13,6 +13,8 @@ package final class Route: Sendable {
     package let view: UInt64
     /// Tells the primary's processes apart; 0 = unknown.
     let primaryIncarnation: UInt64
+    /// A server is known to find the shards of keys as the client does (S10).
+    let isConfirmed: Bool
     /// All nodes that the client knows. In need, any of them can tell the newest view.
     private let everyone: [String]
     /// For balancers: whose turn it is, or the seed of a choice.
@@ -24,6 +26,7 @@ package final class Route: Sendable {
         joining: [String] = [],
         view: UInt64 = View.Number.unknown,
         primaryIncarnation: UInt64 = 0,
+        isConfirmed: Bool = false,
         everyone: [String] = [],
         turn: UInt64 = 0
     ) {
@@ -32,6 +35,7 @@ package final class Route: Sendable {
         self.joining = joining
         self.view = view
         self.primaryIncarnation = primaryIncarnation
+        self.isConfirmed = isConfirmed
         self.everyone = everyone
         self.turn = Atomic(turn)
     }

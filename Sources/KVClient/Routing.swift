@@ -8,6 +8,8 @@ package struct Routing: Sendable {
     package private(set) var map: ShardMap?
     /// The map's epoch; 0 = unknown.
     package private(set) var epoch: UInt64
+    /// How the servers find a key's shard; nil = none has told.
+    private(set) var ofServers: KeyRouting?
     private var views: [Int: View] = [:]
     /// By shard, from 0; nil = to be made.
     private var routes: [Route?]
@@ -47,6 +49,7 @@ package struct Routing: Sendable {
             joining: view?.joining.map(\.node) ?? [],
             view: view?.number ?? View.Number.unknown,
             primaryIncarnation: view?.members.first?.incarnation ?? 0,
+            isConfirmed: map.routing == ofServers,
             everyone: nodeNames,
             turn: random.next()
         )
@@ -67,6 +70,12 @@ package struct Routing: Sendable {
         nodeNames = map.nodeNames
         views = views.filter { map.shards.contains($0.key) }
         routes = Array(repeating: nil, count: map.numShards)
+    }
+
+    /// Notes how a server's own map finds a key's shard.
+    mutating func confirm(by serversMap: ShardMap) {
+        ofServers = serversMap.routing
+        routes = Array(repeating: nil, count: routes.count)
     }
 
     /// Takes over a view that a server told, if it is newer than what is known.

@@ -199,7 +199,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     /// - Returns: nil = the call goes on as an ordinary Set.
     private mutating func offerStep(_ context: CallContext) -> CallStep<Request, MutationResponse>? {
         let route = context.route
-        if attempts.isEmpty, route.hasView, route.nodes.count + route.joining.count > 1,
+        if attempts.isEmpty, route.hasView, route.isConfirmed, route.nodes.count + route.joining.count > 1,
             var set = request as? SetRequest
         {
             set.view = route.view

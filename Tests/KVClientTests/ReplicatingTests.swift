@@ -1,4 +1,5 @@
 import KVCore
+import KVSharding
 import KVWire
 import Testing
 
@@ -17,6 +18,7 @@ import Testing
         let cluster = try TestCluster(["n1", "n2"], isPrompt: isPrompt, replicatesSets: true)
         cluster.network.tell(view(7), to: "n1", "n2", "n3")
         cluster.client.learn(view(7))
+        cluster.client.confirm(by: try TestCluster.map(["n1", "n2"]))
         return cluster
     }
 
@@ -52,6 +54,7 @@ import Testing
     /// The primary accepts an ordinary Set with any view, so it would never tell the new one.
     @Test func theClientLearnsTheViewThatItLacks() throws {
         let cluster = try TestCluster(["n1", "n2"], replicatesSets: true)
+        cluster.network.tell(try TestCluster.map(["n1", "n2"]))
         for number in [7, 8] as [UInt64] {
             cluster.network.tell(view(number), to: "n1", "n2", "n3")
             let before = cluster.network.sets.count
@@ -60,6 +63,22 @@ import Testing
             try cluster.set("replicated")
             #expect(cluster.network.sets.count == before + 1)
         }
+    }
+
+    /// The servers would take the view's number for that of another shard.
+    @Test func aClientWithOtherShardsThanTheServersDoesNotReplicate() throws {
+        let cluster = try TestCluster(["n1", "n2"], replicatesSets: true)
+        let nodes = ["n1": NodeAddress(host: "127.0.0.1", port: 9000)]
+        cluster.network.tell(try ShardMap(numShards: 2, nodes: nodes, members: [1: ["n1"], 2: ["n1"]]))
+        cluster.network.tell(view(7), to: "n1", "n2", "n3")
+        cluster.client.learn(view(7))
+        for value in ["before the servers' map is known", "afterwards"] {
+            try cluster.set(value)
+            cluster.world.pass(milliseconds: 250)
+        }
+        let questions = cluster.network.arrivals.filter { $0.request is GetShardMapRequest }
+        #expect(questions.count == 1)
+        #expect(cluster.network.offers.isEmpty && cluster.network.sets.count == 2)
     }
 
     @Test func otherWritesGoThroughThePrimary() throws {

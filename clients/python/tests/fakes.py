@@ -34,6 +34,8 @@ MESSAGES: dict[Method, type[Message]] = {
     Method.GET_VIEW: kv_pb2.GetViewRequest,
 }
 WRITES = (Method.SET, Method.DELETE, Method.INCREMENT, Method.TOUCH, Method.TRANSACT, Method.LOCK)
+ONE_SHARD = b'{"numShards": 1, "nodes": {"n1": {"address": "127.0.0.1", "port": 9000}}, "shards": {"1": ["n1"]}}'
+"""What a node answers to GetShardMap, unless a test gives it another map."""
 
 EVERY_CALL: dict[str, tuple[Any, ...]] = {
     "get": ("key",),
@@ -116,7 +118,7 @@ class FakeNode:
         self.view: kv_pb2.View | None = None
         """None = it knows none, and takes any."""
         self.script: Script | None = None
-        self.shard_map = b""
+        self.shard_map = ONE_SHARD
         self.map_epoch = 0
         self.hello: kv_pb2.Hello | None = hello(node=name)
         """None = never said."""

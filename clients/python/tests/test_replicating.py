@@ -48,6 +48,19 @@ async def test_a_replicated_call_never_gets_a_new_id(cluster: FakeCluster) -> No
     assert len(cluster.requests(Method.SET)) == 1
 
 
+@pytest.mark.parametrize("wrong", [b'"numShards": 2', b'"numShards": 1, "hashTags": true'])
+async def test_a_client_with_other_shards_than_the_servers_does_not_replicate(
+    cluster: FakeCluster, wrong: bytes
+) -> None:
+    async with cluster, cluster.client(options=REPLICATING) as client:
+        for node in cluster.nodes.values():
+            node.shard_map = cluster.map_content(["n1"]).replace(b'"numShards": 1', wrong)
+        for value in ("a", "b"):
+            await client.set("key", value)
+        assert client._session.cluster.servers_map is not None
+    assert len(cluster.requests(Method.SET)) == 2 and not cluster.requests(Method.REPLICATE_SET)
+
+
 async def test_other_writes_go_to_the_primary_alone(cluster: FakeCluster) -> None:
     async with cluster, cluster.client(options=REPLICATING) as client:
         version = await client.set_if_absent("key", "a")

@@ -34,6 +34,10 @@ class Cluster:
         self.last_change = object()
         """Another object after each change of a route or an address."""
         self.is_closed = False
+        self.servers_map: ShardMap | None = None
+        """A map that a server told. It shows how the servers find a key's shard."""
+        self.ask_for_map_at = 0.0
+        """When a replicating client may ask for `servers_map` again."""
         self._routing: Routing | None = None
         self._seeds: Mapping[str, Address] = {}
         self._learned: dict[str, Address] = {}
@@ -49,6 +53,12 @@ class Cluster:
         if self._routing is None:
             raise ClientClosedError("the client is still being opened")
         return self._routing
+
+    @property
+    def routes_as_servers(self) -> bool:
+        """The servers are known to find the same shard for each key as this client."""
+        own, told = self.routing.map, self.servers_map
+        return told is not None and (told.num_shards, told.hash_tags) == (own.num_shards, own.hash_tags)
 
     def for_child(self) -> Cluster:
         """For a forked child: the map and the seeds, and nothing that names a call."""

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 from time import monotonic
 
 from . import kv_pb2
 from .call_ids import CallSeries
 from .connection import Answer
+from .errors import ShardMapError
 from .frames import Method
 from .links import Link
 from .options import Options
@@ -15,6 +17,7 @@ from .replica_errors import ReplicaError, decoded
 from .retries import retry_wait
 from .routing import NO_VIEW, Route
 from .running import NO_ANSWER, Attempt, RunningCall, Wait
+from .shard_map_reader import parse_shard_map
 from .status import Reason, StatusCode
 
 WriteRequest = (
@@ -196,12 +199,32 @@ class ReplicatedSet(RunningWrite):
         """Until then the call waits for its copies alone."""
 
     def _step(self, now: float) -> Wait | None:
+        if not self._attempts and self._cluster.servers_map is None and now < self._view_end:
+            self._ask_for_map(now)
+            return Wait(self._view_end, looks_for_view=not self._route.has_view)
         replicas = [*self._route.members, *self._route.joining]
-        if not self._attempts and self._route.has_view and self._cluster.health.well(replicas) == replicas:
+        may_replicate = not self._attempts and self._route.has_view and self._cluster.routes_as_servers
+        if may_replicate and self._cluster.health.well(replicas) == replicas:
             payload = self._payload(self._route.view)
             self._copies = [self._send(node, Method.REPLICATE_SET, payload, self._patience) for node in replicas]
             self._copies_end = now + self._patience / 5
         return Wait(self._copies_end) if now < self._copies_end else super()._step(now)
+
+    def _ask_for_map(self, now: float) -> None:
+        """A view's number means nothing to servers that put the key into another shard."""
+        link, cluster = self._link, self._cluster
+        if now < cluster.ask_for_map_at:
+            return
+        cluster.ask_for_map_at = now + self._patience
+
+        def take(payload: bytes) -> None:
+            with contextlib.suppress(ShardMapError):
+                cluster.servers_map = parse_shard_map(decoded(kv_pb2.GetShardMapResponse, payload).json)
+                cluster.last_change = object()
+                link.notice_changes()
+
+        node = cluster.read_order(self._route.members)[0]
+        link.ask(node, Method.GET_SHARD_MAP, b"", cluster.options.timeout, take)
 
     def _answered(self, attempt: Attempt, payload: bytes) -> kv_pb2.WriteResponse | None:
         if attempt not in self._copies:
