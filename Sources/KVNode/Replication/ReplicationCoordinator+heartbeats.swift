@@ -157,7 +157,10 @@ extension ReplicationCoordinator {
         (peers[index].askedAt, peers[index].askingProcess) = (now, request.process)
         if !request.isUnanswered { peers[index].hearsAt = now }
         let troubled = peers.filter { isTroubled($0) && map?.nodes[$0.name] != nil }
-        response.troubled = troubled.sorted { ($0.troubledAt ?? .zero) > ($1.troubledAt ?? .zero) }.map(\.name)
+        // Of those that fail right now, the one that has been silent for longest comes first.
+        response.troubled =
+            troubled.sorted { ($0.troubledAt ?? .zero, $1.contactAt) > ($1.troubledAt ?? .zero, $0.contactAt) }
+            .map(\.name)
         let known = request.knownProcess == process ? request.knownChange : 0
         let isBehind = request.knownProcess != process || known < changeCount
         if isBehind { response.views = replicas.compactMap { $0.change > known ? $0.viewEntry : nil } }
