@@ -61,11 +61,8 @@ final class NetworkSession: Sendable {
 
     private func run(_ index: Int) async throws -> NetworkReport.Run {
         let (fault, isLast) = (plan.faults[index], index == plan.faults.count - 1)
-        // Such a fault may show only in the quality of links, which must not still tell of the fault before.
-        for _ in 1...30 where fault.isIntermittent {
-            guard try await person.look().firstLine.contains("late or lost") else { break }
-            try await Task.sleep(for: .seconds(1))
-        }
+        // Such a fault may show only in the quality of links. That tells of the fault before it for ten seconds.
+        if fault.isIntermittent, index > 0 { try await Task.sleep(for: .seconds(10)) }
         let hitsLeader = fault.disturbedEtcdHosts.contains(try await cluster.etcdLeader())
         var run = NetworkReport.Run(plan: plan, fault: fault, timeoutSeconds: hitsLeader ? 10 : 3)
         let clients = try (1...Self.clientCount).map { _ in
