@@ -58,14 +58,15 @@ package struct Loss: Sendable, Hashable {
         var repeated: Set<[UInt8]> = []
         var separated: [Operation] = []
         for var operation in operations {
-            guard case .write(let value?, _) = operation.action, operation.outcome != .failed,
-                !loss.precedes(operation.span)
+            // A condition may have held at a dropped primary, and failed at the next one.
+            guard case .write(let value?, let condition) = operation.action,
+                operation.outcome != .failed || condition != .none, !loss.precedes(operation.span)
             else {
                 separated.append(operation)
                 continue
             }
             repeated.insert(value)
-            if !operation.span.precedes(loss) { operation.outcome = .unknown }
+            if !operation.span.precedes(loss), operation.outcome == .done { operation.outcome = .unknown }
             separated.append(operation)
             operation.outcome = .unknown
             // It may have expired since the first time.
