@@ -56,6 +56,14 @@ import Testing
         #expect(absent.obstacles == ["n2: does not serve yet: shard 1"])
     }
 
+    @Test func aNodeThatHasNotHeardOfItsDropDoesNotServe() throws {
+        var (newer, older) = (shard(1, .serving), shard(1, .serving))
+        (newer.view, newer.members) = (9, [View.Member(node: "n1", address: "", port: 0, incarnation: 1)])
+        older.view = 8
+        let nodes = [answer("n1", [newer, shard(2, .serving)]), answer("n2", [older])]
+        #expect(ClusterStatus(map: try map(), nodes: nodes).obstacles == ["n2: does not serve yet: shard 1"])
+    }
+
     @Test func aSilentNodeIsShownAsSuch() throws {
         let silent = ClusterStatus.Node(
             name: "n2",

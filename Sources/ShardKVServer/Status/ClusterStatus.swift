@@ -60,10 +60,18 @@ package struct ClusterStatus: Sendable {
     /// What keeps the cluster from being ready, in words: a map that is refused, a node with shards that does not
     /// answer, a shard that one of its nodes does not serve. Empty = ready.
     package var obstacles: [String] {
-        faults
+        let views = newestViews
+        return faults
             + nodes.compactMap { node in
                 guard let status = node.status else { return nil }
-                let serving = Set(status.shards.filter { $0.state == .serving }.map(\.shard))
+                // A node with an old view may have been dropped without knowing it.
+                let serving = Set(
+                    status.shards.filter { own in
+                        let newest = views[own.shard] ?? own
+                        let isMember = own.view == newest.view || newest.members.contains { $0.node == node.name }
+                        return own.state == .serving && isMember
+                    }.map(\.shard)
+                )
                 let missing = map.shards(of: node.name).filter { !serving.contains($0) }
                 return missing.isEmpty ? nil : "\(node.name): does not serve yet: \(missing.listedShards)"
             }
