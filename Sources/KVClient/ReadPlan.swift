@@ -69,7 +69,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
             if isWaiting { return .wait(until: nil) }
             return addOthers() ? next(context) : .end(.failure(failure(.noAnswer)))
         }
-        if isWaiting || isRetry, !context.mayRetry() {
+        if isWaiting || isRetry, !replacesSilentNodes(candidates[index].node, context.route), !context.mayRetry() {
             guard isWaiting else { return .end(.failure(.unanswered(failures, isOutOfBudget: true))) }
             moreAt = context.now + attemptMilliseconds
             return .wait(until: moreAt)
@@ -111,6 +111,12 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         var failure = CallFailure.unanswered(failures + silent)
         if error.code == .cancelled { failure.code = .cancelled }
         return failure
+    }
+
+    /// The read has only been at nodes that are silent or have left, so it adds no load to the others.
+    private func replacesSilentNodes(_ next: String, _ route: Route) -> Bool {
+        let well = route.nodes.filter { !$0.isSilent }.map(\.name)
+        return well.contains(next) && !asked.contains(where: well.contains)
     }
 
     private mutating func ask(_ index: Int, now: UInt64) -> CallStep<Request, Request.Response> {

@@ -198,6 +198,14 @@ import Testing
         #expect(cluster.network.cancelled == ["n1"])
     }
 
+    /// A thousand reads were on their way when their node was cut off.
+    @Test func whatFollowsASilentNodeNeedsNoBudget() throws {
+        let cluster = try TestCluster(["n1", "n2"])
+        cluster.network.script("n1", .hang)
+        let reads = (0..<1000).map { _ in cluster.startGet() }
+        for read in reads { #expect(throws: Never.self) { try cluster.end(of: read) } }
+    }
+
     @Test func hedgesTakeFromTheBudget() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .hang)

@@ -145,10 +145,20 @@ async def test_a_hedge_needs_the_budget(cluster: FakeCluster) -> None:
         for node in cluster.nodes.values():
             node.script = always(None)
         await cluster.connect(client)
-        with pytest.raises(ShardKVError):
-            await client.get("key", timeout=0.3)
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(client.get("key"), 0.3)
         await cluster.connect(client)  # so that the nodes have read all that was sent
     assert len(cluster.requests(Method.GET)) == 1
+
+
+async def test_what_follows_a_silent_node_needs_no_budget(cluster: FakeCluster) -> None:
+    options = patient(attempt_timeout=0.05, retry_ratio=0, retry_floor=0)
+    async with cluster, cluster.client(options=options) as client:
+        await cluster.connect(client)
+        cluster["n1"].script = always(None)
+        for _ in range(20):
+            assert await client.get("key") is None
+    assert cluster["n1"].requests[-1].method is Method.GET
 
 
 async def test_the_caller_may_cancel(cluster: FakeCluster) -> None:

@@ -141,7 +141,9 @@ class RunningRead(RunningCall[AnyMessage]):
         return min(options.attempt_timeout, (self._deadline - now) / max(1, left))
 
     def _pay_for_retry(self, candidate: _Candidate) -> bool:
-        return self.budget.withdraw()
+        """A read that has only been at silent nodes adds no load to the others."""
+        is_free = all(attempt.is_silent for attempt in self._attempts) and self._cluster.health.well([candidate.node])
+        return bool(is_free) or self.budget.withdraw()
 
     def _answered(self, attempt: Attempt, payload: bytes) -> AnyMessage:
         return decoded(self._response, payload)
