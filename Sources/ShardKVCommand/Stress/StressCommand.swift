@@ -150,6 +150,9 @@ struct StressCommand: AsyncParsableCommand {
             let signals = EarlyEnd { run.stop() }
             let summary = await run.run()
             signals.cancel()
+            if let last = run.recorder.lastFailure, summary.gets.succeeded + summary.sets.succeeded > 0 {
+                StandardStream.note("note: the last failure: \(last.code): \(last.message)")
+            }
             var fault = Self.fault(summary, run.recorder.lastFailure)
             do throws(CommandFailure) {
                 let shares = summary.gets.succeeded > 0 ? Self.shares(client.readsByNode) : ""
