@@ -71,6 +71,8 @@ final class SickNode {
         var link: Link
         var method: KVWire.Method
         var isAnswer: Bool
+
+        init(_ packet: Network.Packet) { (link, method, isAnswer) = (packet.link, packet.method, packet.isAnswer) }
     }
 
     private let cluster: SimulatedCluster
@@ -133,14 +135,10 @@ final class SickNode {
             cut([Link(node, "c1"), Link("c1", node)])
         case .stalls:
             cluster.network.holds = { [unowned self] packet in
-                stalled.contains(Lane(link: packet.link, method: packet.method, isAnswer: packet.isAnswer))
-            }
-            for link in from + to {
-                for method in [KVWire.Method.heartbeat, .store] {
-                    for isAnswer in [false, true] {
-                        transmit(on: Lane(link: link, method: method, isAnswer: isAnswer), timeout: lease / 5)
-                    }
-                }
+                let lane = Lane(packet)
+                let isOfNode = from.contains(packet.link) || to.contains(packet.link)
+                if isOfNode, !stalled.contains(lane), random.chance(0.3) { stall(lane, timeout: lease / 5) }
+                return stalled.contains(lane)
             }
         }
     }
@@ -157,13 +155,15 @@ final class SickNode {
     }
 
     /// A lost packet holds up its lane for the timeout, which doubles with each loss in a row.
-    private func transmit(on lane: Lane, timeout: Int) {
-        if random.chance(0.3) {
-            stalled.insert(lane)
-            return later(timeout...timeout) { self.transmit(on: lane, timeout: 2 * timeout) }
+    private func stall(_ lane: Lane, timeout: Int) {
+        stalled.insert(lane)
+        later(timeout...timeout) { [self] in
+            if random.chance(0.3) { return stall(lane, timeout: 2 * timeout) }
+            stalled.remove(lane)
+            let losesPackets = cluster.network.holds
+            cluster.release { self.stalled.contains(Lane($0)) }
+            cluster.network.holds = losesPackets
         }
-        if stalled.remove(lane) != nil { cluster.release(butHold: cluster.network.holds) }
-        later(lease / 10...lease / 5) { self.transmit(on: lane, timeout: self.lease / 5) }
     }
 
     private func flap(_ links: [Link]) {
