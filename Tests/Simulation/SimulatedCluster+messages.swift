@@ -96,6 +96,12 @@ extension SimulatedCluster {
         }
     }
 
+    /// A page of a copy has arrived.
+    func note(_ page: GetShardContentsResponse, after milliseconds: UInt64) {
+        guard milliseconds > 10 + 2 * network.conditions.delayMilliseconds.upperBound else { return }
+        if page.values.contains(where: { $0.ttlMillisecondsRemaining > 0 }) { latePageMilliseconds += milliseconds }
+    }
+
     private func transmit(_ packet: Network.Packet, mayRepeat: Bool = false, _ arrive: @escaping () -> Void) {
         if network.holds(packet) { return network.held.append((packet, arrive)) }
         if network.stops(arrive, on: packet.link) || random.chance(network.conditions.lossProbability) { return }

@@ -52,6 +52,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     var hasSlowUpkeep = true
     /// What copies of shards have brought to all nodes.
     package internal(set) var copiedRecords = 0
+    /// For how long faults have held up pages with times to live. Those values end so much later at most.
+    var latePageMilliseconds: UInt64 = 0
     /// The most that a page of a copy holds; nil = what the node asks for.
     package var maxCopyPageBytes: Int?
     /// How long a node waits for a page of a copy; nil = as long as it says.

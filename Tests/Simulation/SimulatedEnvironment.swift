@@ -37,8 +37,12 @@ final class SimulatedEnvironment: NodeEnvironment, @unchecked Sendable {
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
         let (asker, timeout) = (cluster.living(process), UInt64(timeoutMilliseconds))
-        cluster.send(request, from: name, as: asker, to: node, timeoutMilliseconds: timeout) { result in
+        cluster.send(request, from: name, as: asker, to: node, timeoutMilliseconds: timeout) {
+            [sent = cluster.now] result in
             self.then {
+                if Request.method == .getShardContents, let page = try? result.get() as? GetShardContentsResponse {
+                    self.cluster.note(page, after: self.cluster.now - sent)
+                }
                 completion(result)
                 self.cluster.living(self.process)?.planPass()
             }

@@ -213,7 +213,8 @@ package struct SimulatedHistory: Sendable {
         }
         history.shardCount = scenario.shardCount
         history.losses = cluster.losses
-        history.expiryTolerance.lateMilliseconds = 100 + 10 * scenario.network.delayMilliseconds.upperBound
+        history.expiryTolerance.lateMilliseconds =
+            100 + 10 * scenario.network.delayMilliseconds.upperBound + cluster.latePageMilliseconds
         report.violations = history.violations()
         report.failures += cluster.faults
         report.operations = load.counts.reads + load.counts.writes
