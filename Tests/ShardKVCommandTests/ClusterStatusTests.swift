@@ -64,6 +64,13 @@ import Testing
         #expect(ClusterStatus(map: try map(), nodes: nodes).obstacles == ["n2: does not serve yet: shard 1"])
     }
 
+    @Test(arguments: [ShardState.serving, .waiting]) func onlyANodeThatServesHasTheLastCopy(state: ShardState) throws {
+        var last = shard(1, state)
+        (last.view, last.members) = (9, [View.Member(node: "n1", address: "", port: 0, incarnation: 1)])
+        let status = ClusterStatus(map: try map(), nodes: [answer("n1", [last]), answer("n2", [shard(1, .waiting)])])
+        #expect(status.text.contains("do not stop n1") == (state == .serving))
+    }
+
     @Test func aSilentNodeIsShownAsSuch() throws {
         let silent = ClusterStatus.Node(
             name: "n2",

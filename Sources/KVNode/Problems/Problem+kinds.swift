@@ -124,7 +124,7 @@ extension Problem {
             shards: shards,
             reason,
             remedy: "bring \(missing.isEmpty ? "the missing nodes" : missing.listed) back, "
-                + "or lower minMembers in the shard map"
+                + "or lower minMembers in the shard map, or in a planned cluster shardkv policy --min-members"
         )
     }
 

@@ -132,7 +132,8 @@ package struct RecordLoss: Sendable, Hashable {
     package var text: String {
         disks.isEmpty
             ? "began empty, since \(nodes.listed) lost the records"
-            : "went on with older records, if \(disks.listed) had any, since \(nodes.listed) lost records"
+            : "went on with older records from \(disks.listed), since \(nodes.listed) lost records; "
+                + "the latest writes may be missing"
     }
 }
 

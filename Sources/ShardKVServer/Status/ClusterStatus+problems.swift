@@ -107,8 +107,11 @@ extension ClusterStatus {
         where status.members.count == 1 && map.shards.contains(shard) && map.members(of: shard).count > 1 {
             shards[status.members[0].node, default: []].append(shard)
         }
-        return nodes.filter { $0.status != nil }.compactMap { node in
-            shards[node.name].map { .oneCopyLeft($0, on: node.name) }
+        return nodes.compactMap { node in
+            // The view also names a node that has started again without its records. That one has nothing to lose.
+            let held = Set(node.status?.shards.filter { [.serving, .leaving].contains($0.state) }.map(\.shard) ?? [])
+            let last = (shards[node.name] ?? []).filter(held.contains)
+            return last.isEmpty ? nil : .oneCopyLeft(last, on: node.name)
         }
     }
 }
