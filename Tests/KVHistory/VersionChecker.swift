@@ -72,6 +72,8 @@ struct VersionChecker {
                 ended.removeFirst()
             }
             guard let newest, newest.version > operation.version else { continue }
+            // Only reads tell the version of a write in doubt, and those are judged themselves.
+            if operation.outcome == .unknown, setbacks.contains(where: { !$0.precedes(operation.span) }) { continue }
             let isSetBack = setbacks.contains { !$0.precedes(newest.span) && !operation.span.precedes($0) }
             if operation.isWrite || !isSetBack { return shrinks(from: newest, to: operation) }
         }
