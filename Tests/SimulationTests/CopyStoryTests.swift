@@ -427,6 +427,23 @@ import Testing
         #expect(story.members == (rule == nil ? ["n2"] : ["n1", "n2"]), story.log)
     }
 
+    /// R8: the new processes answer heartbeats, and take no entries. The primary hears of them only later.
+    @Test func theLastMemberDropsTwoThatHaveStartedAgain() throws {
+        let story = try Story(["n1", "n2", "n3"])
+        let cluster = story.cluster
+        cluster.registry.cutOff = ["n1"]
+        for name in ["n2", "n3"] {
+            cluster.crash(name)
+            cluster.start(name)
+        }
+        story.ask(story.request("key", "value"), "n1")
+        cluster.run(milliseconds: 3000)
+        cluster.registry.cutOff = []
+        cluster.tellNodes()
+        settle(story)
+        #expect(cluster.set("key", "new", on: "n1") == "done", story.log)
+    }
+
     /// R8: n2 reaches n1, whose heartbeats do not reach n2 yet.
     @Test func aNodeJoinsWhenTheMembersHearIt() throws {
         let story = try Story(["n1", "n2"])

@@ -150,6 +150,8 @@ extension ReplicationCoordinator {
 
     /// R8: a node that is cut off from most others is probably the faulty one, so it lets them act first.
     private func defers(to member: ShardView.Replica, since learnedAt: MonotonicTime) -> Bool {
+        // A process that has a successor will never act.
+        if isOver(member) { return false }
         let others = knownPeers
         // One node that answers heartbeats and nothing else is no sign of that, and would never act.
         let stuck = others.count { isSilent($0) && now <= min(peers[$0].contactAt, peers[$0].askedAt) + times.silence }
