@@ -156,9 +156,9 @@ final class CatchUp: Sendable {
 
     /// The member has no record of this key.
     @Sendable private func discard(_ key: [UInt8], _ version: Version, _ store: ShardStore) {
-        let (horizon, now) = (horizon.withLock { $0 }, node.environment.now.milliseconds)
+        let (horizon, now) = (horizon.withLock { $0 }, node.environment.now)
         let isRemoved = remove(key, version, from: store) { own in
-            let hasValue = own.kind == .live && (own.expiresAt == 0 || own.expiresAt > now)
+            let hasValue = own.kind == .live && !own.isExpired(at: now)
             return !(hasValue && own.version > horizon && keeps(own))
         }
         guard isRemoved, let log = node.log else { return }

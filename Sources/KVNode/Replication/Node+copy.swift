@@ -82,8 +82,8 @@ struct ShardCopier: Sendable {
     }
 
     func raiseHorizon(to version: Version) -> Result<Void, RPCError> {
-        guard let store = withStore({ $0 }) else { return .failure(.replicaEnded) }
-        store.raiseHorizon(to: version)
+        let isRaised: Void? = withStore { $0.raiseHorizon(to: version) }
+        guard isRaised != nil else { return .failure(.replicaEnded) }
         node.noteHorizon(version, of: shard)
         return .success(())
     }
