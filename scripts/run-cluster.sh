@@ -43,7 +43,6 @@ else
     echo "Building ShardKV. The first build takes some minutes; later ones take seconds." >&2
     # shellcheck disable=SC2119
     install_missing
-    [ -x "$root/.build/release/shardkv" ] || echo "The first build takes several minutes. Later starts take seconds." >&2
     build=(swift build --package-path "$root" -c release --product shardkv)
     "${build[@]}" >&2
     shardkv=$("${build[@]}" --show-bin-path)/shardkv
