@@ -28,7 +28,8 @@ package struct Explanation {
 }
 
 extension ClusterClient {
-    /// Fetches the map if there is none yet, and asks for the shard's view.
+    /// Fetches the map if there is none yet, and asks for the shard's view. A replicating client also asks how the
+    /// servers find a key's shard, so it can replicate the key's next Set.
     package func explain(_ key: [UInt8], timeoutMilliseconds: UInt64) async throws(CallFailure) -> Explanation {
         try Self.check(key: key)
         let map = try await fetchedMap(timeoutMilliseconds: timeoutMilliseconds)
@@ -39,6 +40,11 @@ extension ClusterClient {
                 continue
             }
             learn(view)
+            if replicatesSets,
+                let response = try? await send(GetShardMapRequest(), to: node, timeoutMilliseconds: timeoutMilliseconds)
+            {
+                confirm(by: response)
+            }
             break
         }
         guard let route = try route(of: key) else { preconditionFailure("there is a map") }

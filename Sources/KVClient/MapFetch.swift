@@ -84,9 +84,12 @@ extension ClusterClient {
         let node = route.nodes[Int(route.nextTurn() % UInt64(route.nodes.count))].name
         let timeout = UInt32(clamping: Self.fetchMilliseconds)
         _ = sender.start(GetShardMapRequest(), to: node, timeoutMilliseconds: timeout) { result in
-            guard case .success(let response) = result, let map = try? ShardMap(json: response.json) else { return }
-            self.confirm(by: map)
+            if case .success(let response) = result { self.confirm(by: response) }
         }
+    }
+
+    func confirm(by response: GetShardMapResponse) {
+        if let map = try? ShardMap(json: response.json) { confirm(by: map) }
     }
 
     func confirm(by serversMap: ShardMap) { routing.withLock { $0.confirm(by: serversMap) } }

@@ -41,6 +41,21 @@ extension ProcessTests {
             #expect(withBody.receiveAll().isEmpty)
         }
 
+        @Test(arguments: ["--shardmap", "--nodes"])
+        func theOneSetOfACommandReachesAReplicaDirectlyIfItIsToBeReplicated(source: String) async throws {
+            let port = try freePorts(1)[0]
+            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], starts: false)
+            try cluster.start("n1")
+            try cluster.start("n2", options: ["--admin-listen", "127.0.0.1:\(port)"])
+            _ = try await cluster.settledMembers()
+            let place = source == "--shardmap" ? cluster.mapPath : "127.0.0.1:\(cluster.port("n1"))"
+            #expect(try await shardkv("set", "plain", "value", source, place).exitCode == 0)
+            #expect(try await shardkv("set", "replicated", "value", "--replicate", source, place).exitCode == 0)
+            try await eventually("n2 has read one ReplicateSet") {
+                try ask(port, "GET /metrics").contains("\nshardkv_requests_total{method=\"ReplicateSet\"} 1\n")
+            }
+        }
+
         @Test func prometheusTakesItsMetricsAndItsAlarms() async throws {
             let (port, prometheusPort) = (try freePorts(2)[0], try freePorts(2)[1])
             let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--admin-listen", "127.0.0.1:\(port)"])

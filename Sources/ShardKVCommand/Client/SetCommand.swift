@@ -95,7 +95,7 @@ struct SetCommand: AsyncParsableCommand {
         var set = KeyOperation.set(key, value, ttl: ttl?.duration, keepsTTL: keepTtl, if: condition, returnsValue: get)
         set.returnsVersion = showVersion
         let result = try await options.withAccess(configure) { access in
-            // The client replicates only once it knows the shard's view.
+            // The client replicates only once it knows the shard's view, and how the servers find a key's shard.
             if replicate { _ = try await access.client.explain(key, timeout: options.plainTimeout) }
             return try await access.perform(set)
         }
