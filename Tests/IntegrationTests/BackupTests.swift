@@ -1,4 +1,6 @@
 import Foundation
+import KVCore
+import KVWire
 import Synchronization
 import Testing
 
@@ -44,6 +46,27 @@ extension ProcessTests {
             let absent = try await shardkv("restore", backup, "--if-absent", "--shardmap", target.mapPath)
             #expect(absent.exitCode == 0, "\(absent)")
             #expect(try await target.shell(["get key1", "get key2"]) == ["value1", "other"])
+        }
+
+        /// A fencing token from before the restore must not win against one from after it.
+        @Test func versionsGrowAcrossARestore() async throws {
+            func setVersion(of key: String, in cluster: Cluster) throws -> Version {
+                let set = SetRequest(key: Array(key.utf8), value: [1], withVersion: true)
+                return try RawConnection.toServer(at: cluster.port("n1")).call([set])[0].version
+            }
+            let source = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let clock = try await source.clockLibrary(aheadMilliseconds: 3_600_000)
+            try source.start("n1", by: ["/usr/bin/env", "LD_PRELOAD=\(clock)"])
+            try await source.waitReady()
+            let old = try setVersion(of: "lock", in: source)
+            let backup = source.directory.appendingPathComponent("backup").path
+            try #require(try await shardkv("backup", backup, "--shardmap", source.mapPath).exitCode == 0)
+
+            let target = try Cluster(nodes: 1, shards: [[1], [1], [1]])
+            try await target.waitReady()
+            try #require(try setVersion(of: "other", in: target) < old)
+            try #require(try await shardkv("restore", backup, "--shardmap", target.mapPath).exitCode == 0)
+            for key in ["lock"] + (0..<20).map({ "key\($0)" }) { #expect(try setVersion(of: key, in: target) > old) }
         }
 
         @Test func dataDirectoriesOfStoppedNodesAreBackupsToo() async throws {
