@@ -37,6 +37,7 @@ def write(report: Report, client: str, callers: int, samples: dict[str, Results]
 
 def ours(replicas: int, report: Report, options: Namespace) -> None:
     with Cluster(replicas, all_on(*(f"n{node + 1}" for node in range(replicas))), threads=1) as cluster:
+        cluster.wait_settled()
         call = partial(run, swift_client(), shardmap=cluster.map, seconds=options.seconds, warmup=0.3)
         for callers in CALLERS:
             calls = {kind: partial(call, callers=callers, operation=kind) for kind in ("get", "set")}

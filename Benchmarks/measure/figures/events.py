@@ -65,6 +65,7 @@ def events(report: Report, options: Namespace) -> None:
     p99s: dict[str, list[float]] = {}
     for _ in range(options.runs):
         with Cluster(NODES, owners) as cluster:
+            cluster.wait_settled()
             with Stress(cluster, **load, duration="10s") as stress:
                 pass
             runs = {"nothing": (stress, 10.0)}

@@ -1,4 +1,4 @@
-"""Shards that move under load: what clients see, and how long it takes; and replicas that have to become equal.
+"""Shards that move under load: what clients see, and how long it takes; and two clients that set the same keys.
 
 `shardkv stress` checks every answer. Latencies are ms: p50, p99, longest. Servers and stress share the machine.
 """
@@ -66,7 +66,6 @@ def race(report: Report, options: Namespace) -> None:
     with Cluster(2, all_on("n1", "n2")) as cluster:
         with Stress(cluster, **load) as one, Stress(cluster, **load) as other:
             pass
-        time.sleep(seconds)
         same, different = cluster.keys()
     sets = sum(stress.summary["set"]["succeeded"] for stress in (one, other))
     clients = f"Two clients set the same {len(same):,} keys {sets:,} times at once"

@@ -30,8 +30,7 @@ def drops(report: Report, options: Namespace) -> None:
     with Cluster(5, in_a_ring(5, shards=20, replicas=3)) as cluster:
         for node in cluster.nodes.values():
             prefer(node.process.id, nice=0)
-        # After the start, primaries may still hand over.
-        time.sleep(3)
+        cluster.wait_settled()
         counts, loads = [views(cluster)], []
         with Stress(cluster, get_qps=100, set_qps=100, ttl="none", duration=f"{options.seconds}s") as stress:
             while (left := stress.began + options.seconds - time.time()) > 0:

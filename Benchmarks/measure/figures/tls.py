@@ -1,8 +1,8 @@
 """What TLS costs the server, and which protocols and ciphers it accepts.
 
 CPU: Gets of 32 B on 16 connections, at the two ports of each server, with TLS 1.3 and AES-128-GCM. The echo server only
-receives and sends: its extra cost is the least that OpenSSL allows. Redis stands in for Valkey, whose package in
-PyPI has no TLS. A ratio is that of two runs side by side: the median of all rounds, and the least and the greatest.
+receives and sends: its extra cost is the least that OpenSSL allows. Redis stands in for Valkey. A ratio is that
+of two runs side by side: the median of all rounds, and the least and the greatest.
 The scan fails for a protocol before TLS 1.2, and for a cipher without forward secrecy or authenticated encryption.
 """
 
