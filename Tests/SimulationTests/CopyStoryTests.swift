@@ -148,6 +148,22 @@ import Testing
         #expect(said[0].contains("from the copy of n3, which was complete until 5 s ago"))
     }
 
+    /// S4: a write comes when two replicas are dropped, and then the third machine is lost.
+    @Test(arguments: [nil, Ablation.minMembers]) func oneLostMachineTakesNoAnsweredWrite(without rule: Ablation?) throws
+    {
+        let story = try Story(["n1", "n2", "n3"], without: rule)
+        let cluster = story.cluster
+        #expect(cluster.set("key", "old", on: "n1") == "done")
+        for name in ["n2", "n3"] { drop(name, story) }
+        let isDone = cluster.set("key", "new", on: "n1") == "done"
+        cluster.crash("n1", isDark: true)
+        for name in ["n2", "n3"] { cluster.resume(name) }
+        cluster.run(milliseconds: 5000)
+        for name in ["n2", "n3"] { _ = cluster.recover(1, without: "n1", on: name) }
+        #expect(cluster.run(atMost: 10_000) { Set(story.members) == ["n2", "n3"] }, story.log)
+        #expect(cluster.get("key", on: "n2") == "old" && isDone == (rule != nil), story.log)
+    }
+
     /// R10: the only member has lost its memory, and a dropped replica still stands still.
     @Test func aRecoveryWaitsForACopyInMemory() throws {
         let story = try Story(["n1", "n2"])

@@ -68,6 +68,61 @@ import Testing
         #expect(story.cluster.get("a", on: "n3") == "nothing" && isDone == (rule != nil), story.log)
     }
 
+    /// A transaction finds no b and writes a. A Set of b comes after it, and a read of a after that Set.
+    @Test(arguments: [nil, Ablation.severalKeys]) func noSetOvertakesATransaction(without rule: Ablation?) throws {
+        let story = try story(without: rule)
+        let write = TransactRequest.Operation(request: .set(SetRequest(key: Array("a".utf8), value: Array("1".utf8))))
+        let transaction = story.ask(TransactRequest(then: [read("b"), write]), "n1")
+        let isDone = story.replicate(story.request("b", "2"), to: both)
+        let seen = story.peek("a", on: "n2")
+        story.cluster.release()
+        story.cluster.run(milliseconds: 100)
+        let response = try #require(transaction.response, story.log)
+        #expect(response.results.first?.wasFound == false)
+        #expect(seen == "nothing" && isDone == (rule != nil), story.log)
+    }
+
+    /// A transaction finds an uncommitted a and no b. A Set of b comes after it, and a read of a after that Set.
+    @Test(arguments: [nil, Ablation.severalKeysRead])
+    func noSetOvertakesATransactionThatOnlyReads(without rule: Ablation?) throws {
+        let story = try story(without: rule)
+        story.ask(story.request("a", "1"), "n1")
+        let transaction = story.ask(TransactRequest(then: [read("a"), read("b")]), "n1")
+        let isDone = story.replicate(story.request("b", "2", client: 2), to: both)
+        let seen = story.peek("a", on: "n2")
+        story.cluster.release()
+        story.cluster.run(milliseconds: 100)
+        let response = try #require(transaction.response, story.log)
+        let found = response.results.map(\.wasFound)
+        #expect(found == [true, false])
+        #expect(seen == "nothing" && isDone == (rule != nil), story.log)
+    }
+
+    private func read(_ key: String) -> TransactRequest.Operation {
+        TransactRequest.Operation(request: .get(GetRequest(key: Array(key.utf8))))
+    }
+
+    /// The witness passes a Set on, and the primary dies before the stream has brought it.
+    @Test(arguments: [nil, Ablation.witnessKeeps]) func aWitnessKeepsWhatItHasPassedOn(without rule: Ablation?) throws {
+        let story = try story(without: rule)
+        #expect(story.replicate(story.request("a", "1"), to: both))
+        story.cluster.run(milliseconds: 100)
+        failOver(story)
+        #expect(story.cluster.get("a", on: "n2") == (rule == nil ? "1" : "nothing"), story.log)
+    }
+
+    /// A client reaches only the witness, and gives up. The witness begins no scan while it keeps the Set.
+    @Test(arguments: [nil, Ablation.witnessPasses]) func aWitnessPassesOnWhatThePrimaryMissed(without rule: Ablation?)
+        throws
+    {
+        let story = try Story(both, without: rule)
+        #expect(story.replicate(story.request("a", "1"), to: ["n2"]))
+        story.cluster.run(milliseconds: 2000)
+        let page = story.ask(GetShardContentsRequest(shard: 1), "n2").response
+        #expect((page != nil) == (rule == nil), story.log)
+        #expect(story.cluster.get("a", on: "n1") == (rule == nil ? "1" : "nothing"), story.log)
+    }
+
     #if ABLATIONS
         @Test(arguments: [false, true]) func aSetIsDoneOnlyWhenAllHaveTakenIt(isRuleOff: Bool) throws {
             let story = try Story(both)

@@ -65,6 +65,8 @@ package enum Ablation: String, Sendable, CaseIterable {
     case holdRead = "hold-read"
     case holdRetry = "hold-retry"
     case holdPage = "hold-page"
+    /// S4: a shard takes writes, and answers them, below its minimum of members.
+    case minMembers = "min-members"
     /// S5: a repeated call is executed again.
     case callTable = "call-table"
     /// S5: a joining replica does not copy the call table.
@@ -89,6 +91,14 @@ package enum Ablation: String, Sendable, CaseIterable {
     case witnessView = "witness-view"
     /// S10: a witness takes a second Set of a key.
     case witnessConflict = "witness-conflict"
+    /// S10: a replica takes a Set while a call on several keys is uncommitted.
+    case severalKeys = "several-keys"
+    /// S10: a call that only reads several keys does not count as such a call.
+    case severalKeysRead = "several-keys-read"
+    /// S11: a witness forgets a Set as soon as it has passed it to the primary.
+    case witnessKeeps = "witness-keeps"
+    /// S11: a witness never passes a Set to the primary.
+    case witnessPasses = "witness-passes"
     /// S12: a new primary forgets what it has witnessed.
     case replay
     /// S12: it executes a client's later call first.

@@ -89,7 +89,7 @@ extension ShardStream {
         let (response, bytes): (MutationResponse, [UInt8])
         do throws(Refusal) {
             response = try operation.run(in: &draft)
-            if draft.items.count > 1 { header.flags.insert(.severalKeys) }
+            if draft.items.count > 1, keeps(.severalKeysRead) || draft.hasWrites { header.flags.insert(.severalKeys) }
             bytes = try draft.entry(header, result: response)
         } catch { return .refused(error) }
         if let refusal = refusal(of: draft, response) { return .refused(refusal) }

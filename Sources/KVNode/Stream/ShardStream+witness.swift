@@ -66,10 +66,15 @@ extension ShardStream {
 
     /// S11: the Sets that the stream has not brought in time, each client's in order. They are due again at `retryAt`.
     mutating func overdueSets(now: MonotonicTime, retryAt: MonotonicTime) -> [SetRequest] {
+        guard keeps(.witnessPasses) else { return [] }
         var overdue: [SetRequest] = []
         for index in witnessed.sets.indices where witnessed.sets[index].passAt <= now {
             witnessed.sets[index].passAt = retryAt
             overdue.append(witnessed.sets[index].request)
+        }
+        if !keeps(.witnessKeeps) {
+            witnessed.sets.removeAll { $0.passAt == retryAt }
+            releaseWitnessed()
         }
         return overdue.sorted { $0.call.number < $1.call.number }
     }

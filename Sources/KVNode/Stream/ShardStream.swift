@@ -139,7 +139,7 @@ struct ShardStream: ~Copyable {
         let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
         (view, role, publication) = (next.view, next.role, next)
         if role.isMember { mark = nil }
-        hasEnoughMembers = next.tooFewMembers == nil
+        hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
         if next.role.isMember || next.isFirstMember, last.view < next.streamStart { begin(in: next.streamStart) }
         if hasEnoughMembers { acknowledged = commit }
         if !role.isPrimary { followers = [] }
@@ -162,7 +162,7 @@ struct ShardStream: ~Copyable {
 
     /// S10: a call on several keys is not committed. A Set that was done before it is would show their order to readers
     /// of its other keys, at replicas that do not have it yet.
-    var awaitsSeveralKeys: Bool { severalKeys > commit }
+    var awaitsSeveralKeys: Bool { severalKeys > commit && keeps(.severalKeys) }
 
     // MARK: Entries
 

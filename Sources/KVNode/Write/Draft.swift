@@ -132,6 +132,9 @@ struct Draft {
 
     // MARK: The entry
 
+    /// Whether the entry has a record.
+    var hasWrites: Bool { items.contains { $0.isWritten } }
+
     /// By how many bytes the keys and values in the table would grow.
     var growth: Int {
         items.reduce(0) { $0 + ($1.isWritten ? ($1.hasValue ? $1.key.count + $1.valueBytes : 0) - $1.storedBytes : 0) }

@@ -1,0 +1,56 @@
+import KVCore
+import KVSharding
+import KVWire
+import Testing
+
+@testable import KVNode
+
+/// The numbers of views keep versions growing (docs/replication.md, "Versions").
+@Suite struct ViewNumberTests {
+    /// The beginning of 2026, in milliseconds since 1970.
+    private let newYear: UInt64 = 1_767_225_600_000
+
+    private func view(of server: Server) -> UInt64 { server.node.withStream(1) { $0.view } }
+
+    @Test func aPrimaryThatHasUsedHalfOfTheCountGetsANewView() throws {
+        let server = Server(shardCount: 1)
+        func write() throws -> Version {
+            _ = try server.call(SetRequest(key: [1], value: [1]))
+            return server.record([1])?.version ?? Version.none
+        }
+        func keepHouse() {
+            server.now += Housekeeping.period
+            server.node.tickStreams()
+        }
+        let first = view(of: server)
+        let half = UInt32.max / 2
+        server.node.withStream(1) { $0.last = Version(view: first, count: half - 1) }
+        let atHalf = try write()
+        keepHouse()
+        #expect(atHalf == Version(view: first, count: half) && view(of: server) == first)
+
+        _ = try write()
+        keepHouse()
+        let next = try write()
+        #expect(next == Version(view: first + 1, count: 2), "it follows the new view's opening entry")
+        keepHouse()
+        #expect(view(of: server) == first + 1, "one new view is enough")
+    }
+
+    @Test func aShardsFirstViewHasTheSecondsSince2026() {
+        let server = Server(shardCount: 1, owned: [])
+        server.now = MonotonicTime(milliseconds: newYear + 86_400_999)
+        server.world.publish(Server.map(1, owned: [1]))
+        server.node.registryChanged(server.world.entries)
+        #expect(view(of: server) == 86_400)
+    }
+
+    /// Requests use 0 and 1 for "no view", and a version has 32 bits for the number.
+    @Test func aWrongClockGivesAUsableFirstNumber() {
+        let early: [UInt64] = [0, newYear - 1000, newYear, newYear + 1000]
+        for wall in early { #expect(ShardView.firstNumber(wallMilliseconds: wall) == 2) }
+        let half: UInt64 = 1 << 31
+        let late: [UInt64] = [newYear + (half + 1) * 1000, UInt64.max]
+        for wall in late { #expect(ShardView.firstNumber(wallMilliseconds: wall) == half) }
+    }
+}
