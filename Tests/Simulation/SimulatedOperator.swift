@@ -98,7 +98,8 @@ final class SimulatedOperator {
 }
 
 extension SimulatedCluster {
-    /// What `shardkv recover --yes` sends to each node. No name = `--without-disks`.
+    /// What `shardkv recover --yes` sends to each node. No name = `--without-disks`, which declares the
+    /// volumes lost that are not mounted.
     func askToRecover(_ shard: Int, without node: String, on name: String) {
         let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
         processes[name]?.answer(request, connection: 1 << 62, from: identity, timeoutMilliseconds: 1000) {
@@ -106,7 +107,7 @@ extension SimulatedCluster {
             guard let response = try? result.get(), response.applies else { return }
             log("recover shard \(shard) on \(name): \(response.text)")
             recoveries[shard, default: 0] += 1
-            onGivingUp(shard, node)
+            for name in node.isEmpty ? Array(unmounted.keys) : [node] { onGivingUp(shard, name) }
         }
     }
 }
