@@ -354,10 +354,12 @@ package final class NodeServer: Sendable {
 
     /// Tells gRPC's health service. A node that is not ready looks more often, so that it gets requests soon.
     private func followReadiness() async {
+        // The answer looks at every shard, so a node with many shards asks less often.
+        let soon = min(max(Self.tickMilliseconds, node.shardCount / 10), Self.readinessMilliseconds)
         while !Task.isCancelled {
             let isReady = node.readiness.isReady
             server.setServing(isReady)
-            await Self.pause(isReady ? Self.readinessMilliseconds : Self.tickMilliseconds)
+            await Self.pause(isReady ? Self.readinessMilliseconds : soon)
         }
     }
 

@@ -21,8 +21,8 @@ struct Replica: Sendable {
 
     /// The newest that is known; nil = the shard never had one.
     var view: ShardView?
-    /// The revision of the view's entry in the registry.
-    var revision: UInt64 = 0
+    /// That view as the registry has it. Heartbeats and Stores pass these bytes on.
+    var viewEntry: HeartbeatResponse.ViewEntry?
     /// Counts the node's changes of views; other nodes ask for those that they lack.
     var change: UInt64 = 0
     var learnedAt = MonotonicTime.zero
@@ -85,10 +85,8 @@ struct Replica: Sendable {
 
     init(shard: Int) { self.shard = shard }
 
-    /// The view as the registry has it.
-    var viewEntry: HeartbeatResponse.ViewEntry? {
-        view.map { HeartbeatResponse.ViewEntry(key: "shard/\(shard)", value: $0.json, revision: revision) }
-    }
+    /// The revision of the view's entry in the registry.
+    var revision: UInt64 { viewEntry?.revision ?? 0 }
 
     /// The other replicas.
     func others(than node: String) -> [ShardView.Replica] { view?.replicas.filter { $0.node != node } ?? [] }

@@ -1,6 +1,7 @@
 import KVCore
 import KVRegistry
 import KVSharding
+import KVWire
 
 /// Takes in what the registry says: the map, registrations and views.
 extension ReplicationCoordinator {
@@ -12,7 +13,7 @@ extension ReplicationCoordinator {
             guard let shard = Int(parts[1]), replicas.indices.contains(shard - 1),
                 entry.revision > replicas[shard - 1].revision, let view = ShardView(json: entry.value)
             else { return }
-            learn(shard, view, revision: entry.revision)
+            learn(shard, view, from: entry)
         case "node" where parts.count == 2:
             guard entry.revision > registrations[String(parts[1])]?.incarnation ?? 0,
                 let registration = NodeRegistration(json: entry.value)
@@ -45,11 +46,12 @@ extension ReplicationCoordinator {
     }
 
     /// A newer view of a shard: this node's replica becomes what the view says.
-    mutating func learn(_ shard: Int, _ view: ShardView, revision: UInt64) {
-        registryRevision = max(registryRevision, revision)
+    mutating func learn(_ shard: Int, _ view: ShardView, from entry: RegistryEntry) {
+        registryRevision = max(registryRevision, entry.revision)
+        let viewEntry = HeartbeatResponse.ViewEntry(key: entry.key, value: entry.value, revision: entry.revision)
         let old = replicas[shard - 1].view
         guard view.number > old?.number ?? 0 else {
-            if view == old { replicas[shard - 1].revision = max(revision, replicas[shard - 1].revision) }
+            if view == old, entry.revision > replicas[shard - 1].revision { replicas[shard - 1].viewEntry = viewEntry }
             return
         }
         setDropping(shard, [])
@@ -63,7 +65,7 @@ extension ReplicationCoordinator {
         let wasPrimary = isPrimary(replicas[shard - 1])
         change(shard) { [changeCount, now, node] replica in
             replica.view = view
-            replica.revision = revision
+            replica.viewEntry = viewEntry
             replica.change = changeCount
             replica.learnedAt = now
             replica.isInDoubt = false

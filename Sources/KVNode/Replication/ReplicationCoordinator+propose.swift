@@ -11,7 +11,6 @@ extension ReplicationCoordinator {
             waiting.formUnion(changing)
             return
         }
-        var changes: [RegistryChange] = []
         for shard in changing.sorted() {
             let replica = replicas[shard - 1]
             guard case .change(let next) = decide(replica) else {
@@ -20,8 +19,8 @@ extension ReplicationCoordinator {
                 continue
             }
             check(next, follows: replica)
-            changes.append(RegistryChange(key: "shard/\(shard)", expected: replica.revision, value: next.json))
-            proposed.append((shard, next))
+            let write = RegistryChange(key: "shard/\(shard)", expected: replica.revision, value: next.json)
+            proposed.append((shard, next, write))
             change(shard) { $0.isProposed = true }
             // R8: a replica that is about to be dropped gets no grant any more, even if the answer is lost.
             if !ablations.contains(.regrant) {
@@ -31,9 +30,9 @@ extension ReplicationCoordinator {
             publish(shard)
         }
         changing = []
-        guard !changes.isEmpty else { return }
+        guard !proposed.isEmpty else { return }
         isProposing = true
-        actions.append(.replace(changes))
+        actions.append(.replace(proposed.map(\.change)))
     }
 
     /// What holds for every view that this node proposes.
@@ -58,7 +57,7 @@ extension ReplicationCoordinator {
         let sent = proposed
         proposed = []
         isProposing = false
-        for (shard, _) in sent {
+        for (shard, _, _) in sent {
             change(shard) { $0.isProposed = false }
             mark(shard)
         }
@@ -66,9 +65,10 @@ extension ReplicationCoordinator {
         case .success(let outcomes):
             if hasRegistryFailed { actions.append(.report(.registryBack)) }
             hasRegistryFailed = false
-            for ((shard, view), outcome) in zip(sent, outcomes) {
+            for ((shard, view, write), outcome) in zip(sent, outcomes) {
                 switch outcome {
-                case .written(let revision): learn(shard, view, revision: revision)
+                case .written(let revision):
+                    learn(shard, view, from: RegistryEntry(key: write.key, value: write.value, revision: revision))
                 case .conflict(let entry):
                     setDropping(shard, [])
                     if let entry { take(entry) }
@@ -78,7 +78,7 @@ extension ReplicationCoordinator {
             proposeAt = now + Self.retryMilliseconds
             if !hasRegistryFailed { actions.append(.report(.registryFailed(error.message))) }
             hasRegistryFailed = true
-            for (shard, _) in sent {
+            for (shard, _, _) in sent {
                 if error.isInDoubt { change(shard) { $0.isInDoubt = true } }
                 // An earlier proposal may have been written, though this one was not.
                 if !replicas[shard - 1].isInDoubt { setDropping(shard, []) }

@@ -61,7 +61,7 @@ struct ReplicationCoordinator: Sendable {
     var waiting: Set<Int> = []
     /// Shards whose view should change.
     var changing: Set<Int> = []
-    var proposed: [(shard: Int, view: ShardView)] = []
+    var proposed: [(shard: Int, view: ShardView, change: RegistryChange)] = []
     var isProposing = false
     var proposeAt = MonotonicTime.zero
     var hasRegistryFailed = false
