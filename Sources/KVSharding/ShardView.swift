@@ -116,7 +116,7 @@ package struct ShardView: Sendable, Hashable {
         self.memorySince = memorySince
     }
 
-    package var replicas: [Replica] { members + joining }
+    package var replicas: [Replica] { joining.isEmpty ? members : members + joining }
     package var hasTooFewMembers: Bool { !members.isEmpty && members.count < minMembers }
     /// The number of the view in which the shard's stream began. No member has an older entry.
     package var streamStart: UInt64 { max(began, memorySince) }

@@ -29,10 +29,10 @@ extension ReplicationCoordinator {
     }
 
     /// Asks the system whether silent processes have ended. No node has to wait for a process that has ended.
-    mutating func findEnded() {
+    mutating func findEnded(in shards: [Int]) {
         guard now >= findEndedAt else { return }
         var processes: Set<UInt64> = []
-        for shard in waiting.union(changing) {
+        for shard in shards {
             guard let view = replicas[shard - 1].view else { continue }
             for replica in view.replicas + view.recovering + view.former.map(\.replica) {
                 if replica.process != process && !ended.contains(replica.process) { processes.insert(replica.process) }

@@ -9,10 +9,12 @@ extension ReplicationCoordinator {
     mutating func spreadPrimaries() {
         guard now >= spreadAt else { return }
         spreadAt = now + times.heartbeat
-        let shards = replicas.filter { preferredOrder($0) != nil }.prefix(Self.handoversMax).map(\.shard)
-        for shard in shards {
-            change(shard) { $0.mayHandOver = true }
-            mark(shard)
+        var left = Self.handoversMax
+        for index in replicas.indices where left > 0 && replicas[index].isReady {
+            guard preferredOrder(replicas[index]) != nil else { continue }
+            replicas[index].mayHandOver = true
+            mark(index + 1)
+            left -= 1
         }
     }
 

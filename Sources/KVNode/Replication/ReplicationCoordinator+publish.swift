@@ -49,19 +49,19 @@ extension ReplicationCoordinator {
     mutating func renewLeases() {
         guard hasNewGrants else { return }
         hasNewGrants = false
-        for replica in replicas where replica.joined > 0 {
-            let until = leaseEnd(replica)
-            guard until != leases[replica.shard - 1] else { continue }
-            leases[replica.shard - 1] = until
-            actions.append(.lease(replica.shard, until: until))
+        for index in replicas.indices where replicas[index].joined > 0 {
+            let until = leaseEnd(of: index + 1)
+            guard until != leases[index] else { continue }
+            leases[index] = until
+            actions.append(.lease(index + 1, until: until))
         }
     }
 
-    private func leaseEnd(_ replica: Replica) -> MonotonicTime {
-        guard let view = replica.view, view.member(node) != nil, view.recovering.isEmpty,
-            !replica.dropping.contains(node), !isReplaced
+    private func leaseEnd(of shard: Int) -> MonotonicTime {
+        guard let view = replicas[shard - 1].view, view.member(node) != nil, view.recovering.isEmpty,
+            !replicas[shard - 1].dropping.contains(node), !isReplaced
         else { return .zero }
-        if view.replicas.count == 1 { return ShardTable.alone }
+        if view.members.count + view.joining.count == 1 { return ShardTable.alone }
         if ablations.contains(.lease) { return ShardTable.alone.earlier(by: 1) }
         var until = MonotonicTime.max
         for other in view.replicas where other.node != node {

@@ -59,6 +59,8 @@ struct ReplicationCoordinator: Sendable {
     var marked: [Int] = []
     /// Shards that wait for a timer.
     var waiting: Set<Int> = []
+    /// The last one that a tick has looked at.
+    var lastWaitingShard = 0
     /// Shards whose view should change.
     var changing: Set<Int> = []
     var proposed: [(shard: Int, view: ShardView, change: RegistryChange)] = []
@@ -82,6 +84,8 @@ struct ReplicationCoordinator: Sendable {
 
     /// Copies at a time. Only two of them get more than their first page: see `Copies`.
     static let copiesMax = 16
+    /// Shards that one tick looks at.
+    static let waitingShardsMax = 400
     static let retryMilliseconds: UInt64 = 100
 
     /// - Parameters:
@@ -197,10 +201,20 @@ struct ReplicationCoordinator: Sendable {
         chooseCalledPeers()
         for index in peers.indices where peers[index].isCalled { look(at: index) }
         noteAbsences()
-        for shard in waiting { mark(shard) }
+        let due = nextWaitingShards()
+        marked += due
         spreadPrimaries()
-        findEnded()
+        findEnded(in: due + changing)
         askForGrants()
+    }
+
+    /// Shards that wait take turns, so a tick is short however many there are. Heartbeats wait for its end.
+    private mutating func nextWaitingShards() -> [Int] {
+        let shards = waiting.sorted()
+        let first = shards.firstIndex { $0 > lastWaitingShard } ?? 0
+        let due = Array((shards[first...] + shards[..<first]).prefix(Self.waitingShardsMax))
+        lastWaitingShard = due.last ?? 0
+        return due
     }
 
     private mutating func leave() {
