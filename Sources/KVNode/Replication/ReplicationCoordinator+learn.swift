@@ -38,6 +38,7 @@ extension ReplicationCoordinator {
         forgetGivenUp(name)
         if name == node {
             if registration.process == process { incarnation = number } else if incarnation > 0 { isReplaced = true }
+            hasNewGrants = true
             markAll()
         } else {
             _ = peer(name)

@@ -95,7 +95,7 @@ extension ReplicationCoordinator {
         for name in names.subtracting(replicas[shard - 1].dropping) where name != node {
             peers[peer(name)].dropCount += 1
         }
-        if names.contains(node) || replicas[shard - 1].dropping.contains(node) { hasNewGrants = true }
+        if names.contains(node) || replicas[shard - 1].dropping.contains(node) { staleLeases.insert(shard) }
         change(shard) { $0.dropping = names }
     }
 }

@@ -39,7 +39,7 @@ extension ReplicationCoordinator {
         if published[shard - 1] == publication { return }
         // The old lease came from other replicas, so it is not valid in this view.
         leases[shard - 1] = .zero
-        hasNewGrants = true
+        staleLeases.insert(shard)
         actions.append(.lease(shard, until: .zero))
         published[shard - 1] = publication
         actions.append(.publish(shard, publication))
@@ -47,13 +47,13 @@ extension ReplicationCoordinator {
 
     /// R7: a member reads as long as every other replica lets it.
     mutating func renewLeases() {
-        guard hasNewGrants else { return }
-        hasNewGrants = false
-        for index in replicas.indices where replicas[index].joined > 0 {
-            let until = leaseEnd(of: index + 1)
-            guard until != leases[index] else { continue }
-            leases[index] = until
-            actions.append(.lease(index + 1, until: until))
+        let shards = hasNewGrants ? Array(1...replicas.count) : staleLeases.sorted()
+        (hasNewGrants, staleLeases) = (false, [])
+        for shard in shards where replicas[shard - 1].joined > 0 {
+            let until = leaseEnd(of: shard)
+            guard until != leases[shard - 1] else { continue }
+            leases[shard - 1] = until
+            actions.append(.lease(shard, until: until))
         }
     }
 

@@ -69,7 +69,10 @@ struct ReplicationCoordinator: Sendable {
     var hasRegistryFailed = false
     var published: [Publication?]
     var leases: [MonotonicTime]
+    /// The leases of all shards are to be renewed in this step.
     var hasNewGrants = false
+    /// Shards whose leases are to be renewed in this step.
+    var staleLeases: Set<Int> = []
     var copyCount = 0
     var findEndedAt = MonotonicTime.zero
     var spreadAt = MonotonicTime.zero
