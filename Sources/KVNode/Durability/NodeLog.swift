@@ -63,6 +63,8 @@ final class NodeLog: Sendable {
     /// How far the wall clock is ahead of the steady one, in milliseconds. The disk has deadlines by the wall clock,
     /// because the next process has another steady clock.
     private let wallAhead = Atomic<Int64>(0)
+    /// The same when all deadlines were last written. A greater difference than the tolerance is worth a checkpoint.
+    private let wallAheadOnDisk = Atomic<Int64>(0)
     /// Writes wait for so many flushes that fail.
     private static let maxFailures = 4
     private static let wallToleranceMilliseconds: UInt64 = 1000
@@ -150,8 +152,11 @@ final class NodeLog: Sendable {
 
     func noteClocks(now: MonotonicTime, wall: WallTime) {
         let ahead = Int64(clamping: wall.milliseconds) - Int64(clamping: now.milliseconds)
-        guard (ahead - wallAhead.load(ordering: .relaxed)).magnitude > Self.wallToleranceMilliseconds else { return }
         wallAhead.store(ahead, ordering: .relaxed)
+        guard (ahead - wallAheadOnDisk.load(ordering: .relaxed)).magnitude > Self.wallToleranceMilliseconds else {
+            return
+        }
+        wallAheadOnDisk.store(ahead, ordering: .relaxed)
         state.withLock { $0.clockCheckpoint = $0.checkpointCount + 1 }
     }
 
