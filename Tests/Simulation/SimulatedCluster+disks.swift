@@ -1,6 +1,7 @@
 internal import KVHistory
 internal import KVDiskLog
 internal import KVNode
+internal import KVSharding
 internal import SimulatedDisk
 
 /// Machines with disks: processes that read theirs, and power cuts.
@@ -66,7 +67,19 @@ extension SimulatedCluster {
 
     /// What others have seen of a process's records since its disk last had everything may be gone with it.
     func noteLoss(of process: SimulatedProcess) {
-        if process.log != nil { doubtfulReads.append(Span(process.flushedAt, instant())) }
+        guard process.log != nil else { return }
+        doubtfulReads.append(Span(process.flushedAt, instant()))
+        lastFlushes[process.number] = process.flushedAt
+    }
+
+    /// A member may have answered reads for longer than the members whose disks a recovery merges. What it showed since
+    /// their last flush may be gone too.
+    func noteRecovery(from old: ShardView, to view: ShardView) {
+        let merged = old.members.filter { member in view.recovering.contains { $0.node == member.node } }
+        guard let flushedAt = merged.compactMap({ lastFlushes[$0.process] }).max(),
+            let endedAt = old.members.compactMap({ ends[$0.process] }).max()
+        else { return }
+        doubtfulReads.append(Span(flushedAt, endedAt))
     }
 
     /// Some of the disk's calls fail, or it is full.

@@ -87,6 +87,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     private var slept: UInt64 = 0
     /// When processes ended, as instants.
     var ends: [UInt64: UInt64] = [:]
+    /// Until when the disks of ended processes had everything, as instants.
+    var lastFlushes: [UInt64: UInt64] = [:]
     package private(set) var losses: [Loss] = []
     /// How often an operator may have given up a node, by shard.
     package var recoveries: [Int: Int] = [:]
@@ -373,6 +375,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         onView(shard, old, view)
         log("shard \(shard): view \(view.number) of \(names(view.members)), joining \(names(view.joining))")
         guard view.memorySince == view.number, let old, !old.members.isEmpty else { return }
+        noteRecovery(from: old, to: view)
         var loss = Loss(shard: shard, span: Span(0, 0), remains: .all, repeatsCalls: mayRepeatCalls(of: shard))
         defer {
             // A recovery that begins again leaves its primary alive.
