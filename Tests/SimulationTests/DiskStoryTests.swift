@@ -222,6 +222,25 @@ import Testing
         }
     }
 
+    @Test(arguments: [Int64(-900), 900]) func aSmallCorrectionOfTheClockMovesNoLaterDeadline(error: Int64) throws {
+        let (cluster, map) = try makeCluster([["n1"]], ["n1"]) {
+            $0.hasDisks = true
+            $0.unaskedCheckpoints = []
+            $0.clocks["n1"] = MachineClock(offset: error)
+        }
+        cluster.clocks = [:]
+        cluster.run(milliseconds: 2000)
+        let end = cluster.now + 20_000
+        #expect(cluster.set("lock", "value", ttlMilliseconds: 20_000, on: "n1") == "done")
+        cluster.crash("n1")
+        cluster.start("n1")
+        #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
+        cluster.run(milliseconds: end - 200 - cluster.now)
+        #expect(cluster.get("lock", on: "n1") == "value")
+        cluster.run(milliseconds: 400)
+        #expect(cluster.get("lock", on: "n1") == "nothing")
+    }
+
     @Test(arguments: [false, true]) func recoverSaysThatTheOnlyCopyIsGivenUp(hasDisks: Bool) throws {
         let (cluster, _) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) { $0.hasDisks = hasDisks }
         for name in ["n1", "n2"] { cluster.crash(name) }
