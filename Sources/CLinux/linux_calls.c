@@ -1,6 +1,8 @@
 #define _GNU_SOURCE
 #include "linux_calls.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdint.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -18,6 +20,14 @@ ssize_t linux_receive(int socket, void *bytes, size_t count) {
 
 ssize_t linux_send(int socket, const void *bytes, size_t count) {
     return syscall(SYS_sendto, socket, bytes, count, MSG_NOSIGNAL, NULL, 0);
+}
+
+bool linux_is_retransmitting(int socket) {
+    struct tcp_info info;
+    socklen_t length = sizeof info;
+    if (getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &length) != 0) return false;
+    // Segments sent again, timeouts, and probes. TCP counts probes when this machine's firewall or routes stop it.
+    return info.tcpi_retrans > 0 || info.tcpi_retransmits > 0 || info.tcpi_probes > 0;
 }
 
 void linux_name_thread(pthread_t thread, const char *name) { pthread_setname_np(thread, name); }

@@ -27,8 +27,9 @@ final class ServerEnvironment: NodeEnvironment {
         self.eventLoopGroup = eventLoopGroup
         self.registry = registry
         var dialing = Dialer.Options()
-        // A connection that failed silently is replaced before its node counts as silent for long.
-        dialing.silenceMilliseconds = times.silence * 4 / 5
+        // A connection that loses its packets is replaced before its node counts as silent for long.
+        dialing.lossMilliseconds = times.silence * 4 / 5
+        dialing.silenceMilliseconds = times.isolation
         dialing.credentials = options.tls?.credentials
         dialing.welcome = { node, hello throws(RPCError) in
             try options.welcome(node, hello).map { ($0.request, $0.fault) }

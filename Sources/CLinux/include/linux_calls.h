@@ -3,6 +3,7 @@
 #define LINUX_CALLS_H
 
 #include <pthread.h>
+#include <stdbool.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/mman.h>
@@ -17,6 +18,9 @@ int linux_accept4(int listener, int flags);
 int linux_epoll_wait(int epoll, struct epoll_event *events, int capacity, int timeout_milliseconds);
 ssize_t linux_receive(int socket, void *bytes, size_t count);
 ssize_t linux_send(int socket, const void *bytes, size_t count);
+
+// Whether TCP has sent bytes again that the other machine still has not acknowledged.
+bool linux_is_retransmitting(int socket);
 
 // Names a thread for ps and top; at most 15 bytes.
 void linux_name_thread(pthread_t thread, const char *name);

@@ -32,7 +32,7 @@ extension DialedConnection {
             input.append(arrived)
             input.consume(handleFrames(input.bytes))
         }
-        silentSince = pendingCount > 0 ? Dialer.now : nil
+        silentSince = pendingCount > 0 || !isOpen ? Dialer.now : nil
         if input.count > Self.largeFrameBytes { noteTransfer() }
         if isRetired && pendingCount == 0 { end(Self.closed) }
         return !isEnded

@@ -45,6 +45,7 @@ extension DialedConnection {
         guard let peer = BoundAddress(ofPeer: socket) else { return }
         guard peer != BoundAddress(of: socket) else { return connectFailed(ECONNREFUSED) }
         phase = .greeting
+        silentSince = Dialer.now
         wait(for: Epoll.readable)
         guard let credentials = loop.shared.options.credentials else { return sendPreface() }
         let tls = TLSLayer(credentials.context, expectedName: node)

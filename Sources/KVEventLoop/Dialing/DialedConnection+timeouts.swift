@@ -1,3 +1,4 @@
+internal import CLinux
 internal import KVCore
 internal import KVWire
 
@@ -21,7 +22,11 @@ extension DialedConnection {
         if isEnded { return }
         if !isOpen && connectDeadline <= now {
             let timeout = loop.shared.options.connectTimeoutMilliseconds
-            return end(RPCError(.unavailable, "no HELLO from \(address) in \(timeout) ms"))
+            let error = RPCError(.unavailable, "no HELLO from \(address) in \(timeout) ms")
+            // Only a machine that has accepted the connection owes a greeting.
+            if silentSince == nil || exceededSilence(now: now) != nil { return end(error) }
+            for request in exchange(&waiting, with: []) { loop.fail(request, error) }
+            connectDeadline = now + timeout
         }
         for request in waiting where request.deadline <= now { loop.fail(request, Self.notReached) }
         waiting.removeAll { $0.deadline <= now }
@@ -29,12 +34,21 @@ extension DialedConnection {
         for (request, _) in expired {
             loop.fail(request, RPCError(.deadlineExceeded, "no answer in time", reason: .indeterminate))
         }
-        let silence = loop.shared.options.silenceMilliseconds
-        if !expired.isEmpty, let silentSince, silentSince + silence <= now {
+        if !expired.isEmpty, let silence = exceededSilence(now: now) {
             return end(RPCError(.unavailable, "silent for \(silence) ms"))
         }
         if isRetired && pendingCount == 0 { return end(Self.closed) }
         loop.planTimeout(at: max(nextDeadline, now + Self.timeoutGrainMilliseconds))
+    }
+
+    /// The limit that the connection's silence has reached, in milliseconds, or nil.
+    ///
+    /// After lost packets a new connection works sooner, because TCP retransmits ever more rarely. But it only adds a
+    /// handshake to the work of a node that is slow. Nodes with too little CPU would then do nothing but handshakes.
+    private func exceededSilence(now: LoopTime) -> UInt64? {
+        let options = loop.shared.options
+        let limit = linux_is_retransmitting(socket) ? options.lossMilliseconds : options.silenceMilliseconds
+        return silentSince.flatMap { $0 + limit <= now ? limit : nil }
     }
 
     /// A large message is on its way, and all requests wait behind it. That is progress, not silence (R8).

@@ -30,7 +30,8 @@ final class DialedConnection {
     let token: UInt64
     unowned(unsafe) let loop: LoopDialer
     let lookup: HostLookup
-    let connectDeadline: LoopTime
+    /// When the requests fail that wait until the connection is open.
+    var connectDeadline: LoopTime
     @exclusivity(unchecked) var phase = Phase.resolving
     /// The host's addresses that were not tried yet, and whether all others have refused.
     var untried: [[UInt8]] = []
@@ -56,7 +57,7 @@ final class DialedConnection {
     @exclusivity(unchecked) var sentBytes = 0
     /// The start of an incomplete frame.
     @exclusivity(unchecked) var input = ByteQueue()
-    /// Since when an answer is due and no bytes have moved; nil = none is due.
+    /// Since when an answer or a greeting is due and no bytes have moved; nil = none is due.
     @exclusivity(unchecked) var silentSince: LoopTime?
     /// No request times out before this time, because a large message is moving.
     @exclusivity(unchecked) var transferEndsAt = LoopTime.zero

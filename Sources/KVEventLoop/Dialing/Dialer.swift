@@ -28,10 +28,12 @@ package final class Dialer: Sendable {
     package typealias Introduction = (request: IntroduceRequest, fault: @Sendable (IntroduceResponse) -> RPCError?)
 
     package struct Options: Sendable {
-        /// The longest time from the first attempt to connect until the node has proved who it is.
+        /// How long a machine may take to accept a connection, and a request waits until the node has proved who it is.
         package var connectTimeoutMilliseconds: UInt64 = 1000
         /// A request that times out ends its connection, if no bytes have moved for this long while answers were due.
         package var silenceMilliseconds: UInt64 = 5000
+        /// The same, while the network loses the connection's packets.
+        package var lossMilliseconds: UInt64 = 400
         /// The most bytes that wait to be written on one connection. A request beyond them fails.
         package var maxQueuedBytes = 256 << 20
         /// Nil = connections are not encrypted. A node's certificate must be for the node's name.

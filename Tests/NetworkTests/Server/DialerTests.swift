@@ -209,6 +209,59 @@ struct DialerTests {
         _ = try caller.get("again").wait()
     }
 
+    @Test func aSlowNodeKeepsItsConnection() throws {
+        let target = try TestServer()
+        let caller = try Caller(to: target.address) { ($0.lossMilliseconds, $0.silenceMilliseconds) = (1, 60_000) }
+        _ = try caller.get("open").wait()
+        let patient = caller.start(Self.delete)
+        #expect(caller.start(Self.delete, timeout: 700).error?.code == .deadlineExceeded)
+        try eventually("it has arrived") { target.counters.answerDeletes() > 0 }
+        _ = try patient.wait()
+    }
+
+    @Test func aSlowHandshakeGoesOnWhenItsRequestsHaveFailed() throws {
+        let target = try TestServer { $0.threadCount = 1 }
+        let holder = try TestClient(target.address)
+        target.counters.isHeld.store(true, ordering: .relaxed)
+        try holder.send(Preface.bytes + TestClient.get("hold", requestID: 1))
+        try eventually("it is held") { target.counters.isHolding.load(ordering: .relaxed) }
+        let hellos = EchoHandler.Counters()
+        let caller = try Caller(to: target.address) {
+            ($0.connectTimeoutMilliseconds, $0.lossMilliseconds, $0.silenceMilliseconds) = (100, 1, 60_000)
+            $0.welcome = { _, _ in
+                hellos.requests.add(1, ordering: .relaxed)
+                return nil
+            }
+        }
+        for _ in 1...2 { #expect(caller.get("early").error?.message.hasPrefix("no HELLO") == true) }
+        target.counters.isHeld.store(false, ordering: .relaxed)
+        try eventually("the HELLO has arrived") { hellos.requests.load(ordering: .relaxed) == 1 }
+        #expect(try caller.get("late").wait().value == Array("late".utf8))
+        #expect(hellos.requests.load(ordering: .relaxed) == 1)
+    }
+
+    @Test func aConnectionThatLosesItsPacketsIsReplacedEarly() throws {
+        let target = try TestServer()
+        let caller = try Caller(to: target.address) { ($0.lossMilliseconds, $0.silenceMilliseconds) = (100, 60_000) }
+        _ = try caller.get("open").wait()
+        try dropPackets(ofConnectionTo: target.address)
+        let patient = caller.start(Self.delete, timeout: 60_000)
+        try eventually("it is replaced") { caller.get("again", timeout: 300).error == nil }
+        #expect(patient.error?.message.hasPrefix("silent for 100 ms") == true)
+    }
+
+    /// Gives the socket that a server of this process has accepted a filter that lets no packet pass.
+    private func dropPackets(ofConnectionTo address: BoundAddress) throws {
+        let sockets = (0..<getdtablesize()).lazy
+        let socket = try #require(sockets.first { BoundAddress(ofPeer: $0) != nil && BoundAddress(of: $0) == address })
+        // One instruction of classic BPF, "return 0", in a `struct sock_fprog`.
+        withUnsafePointer(to: (UInt16(6), UInt16(0), UInt32(0))) { instruction in
+            var program = (UInt16(1), instruction)
+            let size = socklen_t(MemoryLayout.size(ofValue: program))
+            #expect(setsockopt(socket, SOL_SOCKET, SO_ATTACH_FILTER, &program, size) == 0)
+        }
+    }
+
     @Test func anAnswerThatWaitsInTheSocketDoesNotTimeOut() throws {
         let target = try TestServer()
         let caller = try Caller(to: target.address)
