@@ -125,8 +125,9 @@ def valkey_server() -> list[object]:
 @cache
 def debian_program(name: str, package: str) -> list[object]:
     """The command of a program that is on this machine, or else unpacked: nothing is installed, no service starts."""
-    folder, command = TOOLS / package, [name]
-    if not shutil.which(name):
+    folder, command, found = TOOLS / package, [name], shutil.which(name)
+    # Valkey installs links with the names of Redis' programs.
+    if not found or Path(found).resolve().name.startswith("valkey"):
         if not folder.exists():
             note(f"fetching {package}")
             unpack(package, folder)
