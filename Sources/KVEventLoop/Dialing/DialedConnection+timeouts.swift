@@ -24,7 +24,7 @@ extension DialedConnection {
             let timeout = loop.shared.options.connectTimeoutMilliseconds
             let error = RPCError(.unavailable, "no HELLO from \(address) in \(timeout) ms")
             // Only a machine that has accepted the connection owes a greeting.
-            if silentSince == nil || exceededSilence(now: now) != nil { return end(error) }
+            if silentSince == nil { return end(error) }
             for request in exchange(&waiting, with: []) { loop.fail(request, error) }
             connectDeadline = now + timeout
         }
@@ -34,7 +34,7 @@ extension DialedConnection {
         for (request, _) in expired {
             loop.fail(request, RPCError(.deadlineExceeded, "no answer in time", reason: .indeterminate))
         }
-        if !expired.isEmpty, let silence = exceededSilence(now: now) {
+        if !expired.isEmpty || pendingCount == 0, let silence = exceededSilence(now: now) {
             return end(RPCError(.unavailable, "silent for \(silence) ms"))
         }
         if isRetired && pendingCount == 0 { return end(Self.closed) }
@@ -55,9 +55,10 @@ extension DialedConnection {
     func noteTransfer() { transferEndsAt = Dialer.now + Self.transferMilliseconds }
 
     private var nextDeadline: LoopTime {
-        guard isOpen else { return waiting.reduce(connectDeadline) { min($0, $1.deadline) } }
-        return pendingCount == 0
-            ? .max : max(transferEndsAt, slots.reduce(.max) { min($0, $1.request?.deadline ?? .max) })
+        if pendingCount > 0 { return max(transferEndsAt, slots.reduce(.max) { min($0, $1.request?.deadline ?? .max) }) }
+        // The greeting is due, or the answers to requests that have timed out.
+        let silenceEndsAt = silentSince.map { $0 + loop.shared.options.silenceMilliseconds } ?? .max
+        return isOpen ? silenceEndsAt : waiting.reduce(min(connectDeadline, silenceEndsAt)) { min($0, $1.deadline) }
     }
 
     /// Takes requests out of their slots, in the order in which they were sent.

@@ -209,6 +209,19 @@ struct DialerTests {
         _ = try caller.get("again").wait()
     }
 
+    @Test func aSilentConnectionEndsWithoutAnotherRequest() throws {
+        let target = try TestServer()
+        let caller = try Caller(to: target.address) { $0.silenceMilliseconds = 1000 }
+        _ = try caller.get("open").wait()
+        #expect(caller.start(Self.delete, timeout: 300).error?.code == .deadlineExceeded)
+        // The target keeps a connection for as long as it owes an answer.
+        try eventually("it is closed") { Self.socket(where: { BoundAddress(ofPeer: $0) == target.address }) == nil }
+    }
+
+    private static func socket(where isMeant: (Int32) -> Bool) -> Int32? {
+        (0..<min(getdtablesize(), 1 << 14)).first(where: isMeant)
+    }
+
     @Test func aSlowNodeKeepsItsConnection() throws {
         let target = try TestServer()
         let caller = try Caller(to: target.address) { ($0.lossMilliseconds, $0.silenceMilliseconds) = (1, 60_000) }
@@ -252,8 +265,8 @@ struct DialerTests {
 
     /// Gives the socket that a server of this process has accepted a filter that lets no packet pass.
     private func dropPackets(ofConnectionTo address: BoundAddress) throws {
-        let sockets = (0..<getdtablesize()).lazy
-        let socket = try #require(sockets.first { BoundAddress(ofPeer: $0) != nil && BoundAddress(of: $0) == address })
+        let found = Self.socket { BoundAddress(ofPeer: $0) != nil && BoundAddress(of: $0) == address }
+        let socket = try #require(found)
         // One instruction of classic BPF, "return 0", in a `struct sock_fprog`.
         withUnsafePointer(to: (UInt16(6), UInt16(0), UInt32(0))) { instruction in
             var program = (UInt16(1), instruction)
