@@ -71,6 +71,30 @@ import Testing
         #expect(relay.connectionCount < 10)
     }
 
+    @Test func aSlowEtcdIsGivenMoreTime() async throws {
+        let server = try await EtcdServer()
+        let relay = try Relay(to: server.port)
+        defer { relay.close() }
+        let registry = EtcdRegistry(try EtcdAddress("etcd://127.0.0.1:\(relay.port)/test"), timeout: .seconds(60))
+        relay.delayAnswers(milliseconds: 400)
+        try await registry.put("a", "1")
+        var state = registry.state.withLock { $0 }
+        #expect(state.hedgeTime == EtcdRegistry.hedgeTimes.upperBound)
+        for _ in 1...3 { state.noteAnswer(after: .milliseconds(1)) }
+        #expect(state.hedgeTime == EtcdRegistry.hedgeTimes.lowerBound)
+    }
+
+    @Test func allConnectionsOfABurstWaitForTheNextOne() async throws {
+        let (socket, port) = try listen()
+        defer { close(socket) }
+        let endpoint = try EtcdAddress("etcd://127.0.0.1:\(port)/test").endpoints[0]
+        var connections: [HTTPConnection] = []
+        for _ in 1...5 { connections.append(try await HTTPConnection(to: endpoint, tls: nil)) }
+        let idle = IdleConnections()
+        for connection in connections { idle.add(connection) }
+        for _ in connections { try #require(await idle.take()).close() }
+    }
+
     @Test func allEntriesAreReadOnce() async throws {
         let server = try await EtcdServer()
         let (writer, value) = (try server.registry(), String(repeating: "x", count: 1000))

@@ -1,13 +1,14 @@
 import Foundation
 import Synchronization
 
-/// Passes connections on to a port, counts their answers, and can lose them.
+/// Passes connections on to a port, counts their answers, and can delay or lose them.
 final class Relay: Sendable {
     private struct State {
         var connectionCount = 0
         var answerBytes = 0
         /// The answers of connections with a lower number are lost.
         var firstAnswered = 0
+        var delayMicroseconds: UInt32 = 0
     }
 
     let port: Int
@@ -34,6 +35,8 @@ final class Relay: Sendable {
     /// The connections so far get no more answers, and stay open. So do `next` more of them.
     func loseAnswers(next: Int = 0) { state.withLock { $0.firstAnswered = $0.connectionCount + next } }
 
+    func delayAnswers(milliseconds: UInt32) { state.withLock { $0.delayMicroseconds = 1000 * milliseconds } }
+
     func close() { shutdown(listener, Int32(SHUT_RDWR)) }
 
     private func pass(_ client: Int32, number: Int, to target: Int) {
@@ -58,6 +61,7 @@ final class Relay: Sendable {
             }
             guard sockets[1].revents != 0 else { continue }
             let count = recv(server, &buffer, buffer.count, 0)
+            usleep(state.withLock { $0.delayMicroseconds })
             let isLost = state.withLock { state in
                 state.answerBytes += max(0, count)
                 return number < state.firstAnswered

@@ -8,9 +8,6 @@ extension EtcdRegistry {
         case tick
     }
 
-    /// How long a request waits for one member before the next member gets it too.
-    private static let hedgeTime = Duration.milliseconds(200)
-
     /// Sends a request until a member answers it. The request may be executed more than once.
     ///
     /// - Parameter timeout: for the answer of one member; nil = the registry's.
@@ -46,22 +43,27 @@ extension EtcdRegistry {
         let (events, sink) = AsyncStream.makeStream(of: Event.self)
         // The call does not wait for the slower members. Their requests end by themselves, and leave their connections
         // for later calls.
-        let ticks = Task { while (try? await Task.sleep(for: Self.hedgeTime)) != nil { sink.yield(.tick) } }
+        let (first, term, hedgeTime) = state.withLock { ($0.member, $0.term, $0.hedgeTime) }
+        let ticks = Task { while (try? await Task.sleep(for: hedgeTime)) != nil { sink.yield(.tick) } }
         defer { ticks.cancel() }
-        let (first, term) = state.withLock { ($0.member, $0.term) }
         var call = EtcdCall(endpoints: endpoints, first: first, term: term)
         let deadline = ContinuousClock.now + timeout
         var steps = call.tick(isLate: false)
+        var sentAt: [Int: ContinuousClock.Instant] = [:]
         var iterator = events.makeAsyncIterator()
         while true {
             for step in steps {
                 switch step {
                 case .send(let member):
+                    sentAt[member] = .now
                     Task { sink.yield(.replied(member: member, await self.ask(member, path, body, timeout))) }
                 case .probe(let member):
                     Task { sink.yield(.probed(member: member, term: await self.term(of: member))) }
                 case .succeed(let member, let answer, let wasRepeated):
-                    state.withLock { ($0.member, $0.term) = (member, answer.term) }
+                    state.withLock { state in
+                        (state.member, state.term) = (member, answer.term)
+                        state.noteAnswer(after: .now - sentAt[member]!)
+                    }
                     return (answer, wasRepeated)
                 case .fail(let error, let isAway):
                     if isAway { state.withLock { $0.needsFullRead = true } }

@@ -3,7 +3,7 @@ internal import Synchronization
 
 extension EtcdRegistry {
     /// How often an open watch is compared with what other calls have read.
-    private static let superviseTime = Duration.milliseconds(500)
+    private var superviseTime: Duration { state.withLock { $0.hedgeTime } * 2.5 }
 
     package func changes(since revision: UInt64) -> AsyncStream<RegistrySnapshot> {
         let (signals, signal) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
@@ -81,7 +81,7 @@ extension EtcdRegistry {
     /// the watch has missed a write that another call has read.
     private func supervise(_ member: Int, _ progress: WatchProgress) async {
         var due: UInt64 = 0
-        while (try? await Task.sleep(for: Self.superviseTime)) != nil {
+        while (try? await Task.sleep(for: superviseTime)) != nil {
             if progress.revision.load(ordering: .relaxed) < due { return }
             try? await check()
             if state.withLock({ $0.member != member || $0.needsFullRead }) { return }

@@ -16,6 +16,8 @@ package final class EtcdRegistry: Registry {
         /// The member that answered last, and its Raft term.
         var member: Int
         var term: UInt64 = 0
+        /// How long a request waits for one member before the next member gets it too.
+        var hedgeTime = EtcdRegistry.hedgeTimes.lowerBound
         /// The copy of all entries. Its revision is that of its newest entry.
         var table = RegistryTable()
         /// A revision of etcd up to which the copy lacks nothing. Other users of etcd move that revision too.
@@ -32,7 +34,15 @@ package final class EtcdRegistry: Registry {
         /// These are signalled when the copy changes.
         var listeners: [UInt64: AsyncStream<Void>.Continuation] = [:]
         var reportWait: (@Sendable (RegistryError) -> Void)?
+
+        /// Follows the time that a member took to answer, so that an etcd that is slow gets each request only once.
+        mutating func noteAnswer(after time: Duration) {
+            let limits = EtcdRegistry.hedgeTimes
+            hedgeTime = min(max(limits.lowerBound, time * 3, hedgeTime / 2), limits.upperBound)
+        }
     }
+
+    static let hedgeTimes = Duration.milliseconds(200)...Duration.seconds(1)
 
     /// For how long the result of `check` counts.
     static let checkInterval = Duration.seconds(3)

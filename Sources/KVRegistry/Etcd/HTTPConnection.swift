@@ -69,7 +69,6 @@ struct HTTPConnection: Sendable {
 /// The connections to one server that wait for another request. With TLS, a new connection costs both sides far more
 /// than a request, so machines that lack CPU would do nothing but handshakes.
 final class IdleConnections: Sendable {
-    private static let maxCount = 2
     /// An older one may have died without an error.
     private static let maxAge = Duration.seconds(5)
 
@@ -88,8 +87,9 @@ final class IdleConnections: Sendable {
 
     func add(_ connection: HTTPConnection) {
         idle.withLock { idle in
-            idle.append((connection, .now))
-            if idle.count > Self.maxCount { idle.removeFirst().connection.close() }
+            let now = ContinuousClock.now
+            idle.append((connection, now))
+            while now >= idle[0].since + Self.maxAge { idle.removeFirst().connection.close() }
         }
     }
 }
