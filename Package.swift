@@ -270,7 +270,7 @@ let package = Package(
         ),
         .testTarget(
             name: "KVRegistryTests",
-            dependencies: ["ChildProcess", "KVCore", "KVRegistry"],
+            dependencies: ["ChildProcess", "KVCore", "KVRegistry", .product(name: "NIOCore", package: "swift-nio")],
             swiftSettings: settings
         ),
         // A disk in memory that loses, tears and refuses writes.

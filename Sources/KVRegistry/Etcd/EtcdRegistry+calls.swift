@@ -42,10 +42,16 @@ extension EtcdRegistry {
     ) async throws(RegistryError) -> (answer: EtcdAnswer, wasRepeated: Bool) {
         let (events, sink) = AsyncStream.makeStream(of: Event.self)
         // The call does not wait for the slower members. Their requests end by themselves, and leave their connections
-        // for later calls.
+        // for later calls. Those that still wait for a connection are not sent.
         let (first, term, hedgeTime) = state.withLock { ($0.member, $0.term, $0.hedgeTime) }
         let ticks = Task { while (try? await Task.sleep(for: hedgeTime)) != nil { sink.yield(.tick) } }
         defer { ticks.cancel() }
+        @Sendable func ask(_ member: Int, _ path: String, _ body: String) async -> EtcdCall.Reply {
+            let post = HTTPPost(endpoint: endpoints[member], tls: tls, path: path, body: body, pool: pools[member]) {
+                !ticks.isCancelled
+            }
+            return await Self.reply(to: post, timeout: timeout)
+        }
         var call = EtcdCall(endpoints: endpoints, first: first, term: term)
         let deadline = ContinuousClock.now + timeout
         var steps = call.tick(isLate: false)
@@ -56,9 +62,14 @@ extension EtcdRegistry {
                 switch step {
                 case .send(let member):
                     sentAt[member] = .now
-                    Task { sink.yield(.replied(member: member, await self.ask(member, path, body, timeout))) }
+                    Task { sink.yield(.replied(member: member, await ask(member, path, body))) }
                 case .probe(let member):
-                    Task { sink.yield(.probed(member: member, term: await self.term(of: member))) }
+                    // A member tells its Raft term without asking its leader.
+                    Task {
+                        let reply = await ask(member, "/v3/kv/range", self.messages.localRead)
+                        let term: UInt64? = if case .answer(let answer) = reply { answer.term } else { nil }
+                        sink.yield(.probed(member: member, term: term))
+                    }
                 case .succeed(let member, let answer, let wasRepeated):
                     state.withLock { state in
                         (state.member, state.term) = (member, answer.term)
@@ -79,20 +90,11 @@ extension EtcdRegistry {
         }
     }
 
-    /// The Raft term of a member, which it tells without asking its leader. Nil = it does not answer.
-    private func term(of member: Int) async -> UInt64? {
-        guard case .answer(let answer) = await ask(member, "/v3/kv/range", messages.localRead, timeout) else {
-            return nil
-        }
-        return answer.term
-    }
-
-    private func ask(_ member: Int, _ path: String, _ body: String, _ timeout: Duration) async -> EtcdCall.Reply {
-        let endpoint = endpoints[member]
+    private static func reply(to post: HTTPPost, timeout: Duration) async -> EtcdCall.Reply {
+        let (endpoint, path) = (post.endpoint, post.path)
         var content = ByteBuffer()
         let status: UInt
         do {
-            let post = HTTPPost(endpoint: endpoint, tls: tls, path: path, body: body, idle: idleConnections[member])
             status = try await post.send(timeout: TimeAmount(timeout)) {
                 content.writeImmutableBuffer($0)
                 return true

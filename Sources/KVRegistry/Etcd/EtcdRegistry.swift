@@ -50,7 +50,7 @@ package final class EtcdRegistry: Registry {
     package let location: String
     let endpoints: [EtcdAddress.Endpoint]
     /// For each endpoint.
-    let idleConnections: [IdleConnections]
+    let pools: [ConnectionPool]
     let messages: EtcdMessages
     let timeout: Duration
     let tls: TLS?
@@ -62,7 +62,7 @@ package final class EtcdRegistry: Registry {
         self.timeout = timeout
         location = "\(address)"
         endpoints = address.endpoints
-        idleConnections = endpoints.map { _ in IdleConnections() }
+        pools = endpoints.map { _ in ConnectionPool() }
         messages = EtcdMessages(prefix: address.prefix)
         state = Mutex(State(member: .random(in: address.endpoints.indices)))
     }

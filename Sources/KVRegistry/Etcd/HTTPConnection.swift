@@ -10,6 +10,8 @@ struct HTTPConnection: Sendable {
     static let connectTimeout = TimeAmount.seconds(2)
 
     let channel: any Channel
+    /// Succeeds when the first request has left, so after a TLS handshake. Fails if the connection ends before.
+    let established: EventLoopPromise<Void>
     private let reader = Reader()
 
     init(to endpoint: EtcdAddress.Endpoint, tls: EtcdRegistry.TLS?) async throws {
@@ -25,6 +27,8 @@ struct HTTPConnection: Sendable {
                     return channel
                 }
             }
+        established = channel.eventLoop.makePromise()
+        channel.closeFuture.whenComplete { [established] _ in established.fail(ChannelError.ioOnClosedChannel) }
     }
 
     /// Asks the connection's own thread, which first reads what has arrived.
@@ -39,7 +43,7 @@ struct HTTPConnection: Sendable {
             reader.sink.withLock { $0 = sink }
             guard channel.isActive else { return sink.finish() }
             // At once: a server that has the whole body may answer and close before another part is written.
-            channel.write(HTTPClientRequestPart.head(head), promise: nil)
+            channel.write(HTTPClientRequestPart.head(head)).cascade(to: established)
             channel.write(HTTPClientRequestPart.body(.byteBuffer(ByteBuffer(string: body))), promise: nil)
             channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
         }
@@ -63,33 +67,5 @@ struct HTTPConnection: Sendable {
         }
 
         func channelInactive(context: ChannelHandlerContext) { sink.withLock { $0 }?.finish() }
-    }
-}
-
-/// The connections to one server that wait for another request. With TLS, a new connection costs both sides far more
-/// than a request, so machines that lack CPU would do nothing but handshakes.
-final class IdleConnections: Sendable {
-    /// An older one may have died without an error.
-    private static let maxAge = Duration.seconds(5)
-
-    private let idle = Mutex<[(connection: HTTPConnection, since: ContinuousClock.Instant)]>([])
-
-    deinit { for entry in idle.withLock({ $0 }) { entry.connection.close() } }
-
-    /// Nil = there is none.
-    func take() async -> HTTPConnection? {
-        while let (connection, since) = idle.withLock({ $0.popLast() }) {
-            if ContinuousClock.now < since + Self.maxAge, await connection.isOpen { return connection }
-            connection.close()
-        }
-        return nil
-    }
-
-    func add(_ connection: HTTPConnection) {
-        idle.withLock { idle in
-            let now = ContinuousClock.now
-            idle.append((connection, now))
-            while now >= idle[0].since + Self.maxAge { idle.removeFirst().connection.close() }
-        }
     }
 }

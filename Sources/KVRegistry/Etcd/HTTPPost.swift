@@ -17,7 +17,9 @@ struct HTTPPost {
     var path: String
     var body: String
     /// Nil = it has a connection of its own.
-    var idle: IdleConnections?
+    var pool: ConnectionPool?
+    /// Whether it should still be sent, after it has waited for a connection of the pool.
+    var isNeeded: @Sendable () -> Bool = { true }
 
     /// - Parameters:
     ///   - timeout: for the answer, to its end; the connection closes then. Nil = no limit.
@@ -26,7 +28,9 @@ struct HTTPPost {
     func send(timeout: TimeAmount?, receive: (ByteBuffer) -> Bool) async throws(Failure) -> UInt {
         let connection: HTTPConnection
         do {
-            connection = if let open = await idle?.take() { open } else { try await .init(to: endpoint, tls: tls) }
+            func connect() async throws -> HTTPConnection { try await HTTPConnection(to: endpoint, tls: tls) }
+            connection =
+                if let pool { try await pool.take(while: isNeeded, connect: connect) } else { try await connect() }
         } catch {
             throw .unreachable(Self.describe(error))
         }
@@ -35,7 +39,7 @@ struct HTTPPost {
         let timer = timeout.map { connection.channel.eventLoop.scheduleTask(in: $0) { connection.close() } }
         defer {
             timer?.cancel()
-            if isReusable, let idle { idle.add(connection) } else { connection.close() }
+            if isReusable, let pool { pool.add(connection) } else { connection.close() }
         }
         var failure = "the connection was closed"
         do {
@@ -74,6 +78,7 @@ struct HTTPPost {
         case let error as NIOConnectionError:
             error.connectionErrors.last.map { describe($0.error) } ?? "the host name is not known"
         case let error as IOError: String(cString: strerror(error.errnoCode))
+        case ChannelError.ioOnClosedChannel: "the connection was closed"
         case ChannelError.connectTimeout:
             "no connection in \(HTTPConnection.connectTimeout.nanoseconds / 1_000_000_000) s"
         default: "\(error)"
