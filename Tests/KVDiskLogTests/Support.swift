@@ -30,11 +30,11 @@ extension RecordLog.Configuration {
 }
 
 extension RecordLog {
-    /// A complete checkpoint of these rows.
-    func checkpoint(_ rows: some Collection<Row>) throws {
-        let checkpoint = try beginCheckpoint(bytes: rows.count * 32)
+    /// A complete checkpoint of these rows. It reads them after it has begun, as a sweep does.
+    func checkpoint(_ rows: @autoclosure () -> some Collection<Row>) throws {
+        let checkpoint = try beginCheckpoint(bytes: rows().count * 32)
         let appender = checkpoint.makeAppender()
-        for row in rows { appender.append(row) }
+        for row in rows() { appender.append(row) }
         try checkpoint.finish()
     }
 }
