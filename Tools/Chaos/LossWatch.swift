@@ -48,7 +48,8 @@ final class LossWatch: Sendable {
         guard let first = ends.min() else {
             return state.faults.append("shard \(shard) lost its memory though none of its replicas had ended: \(old)")
         }
-        let remains: Loss.Remains = !isEmpty ? .all : view.recovering.isEmpty ? .nothing : .older
+        // The view that merges the copies may be among the skipped ones, but later ones keep its record of the loss.
+        let remains: Loss.Remains = !isEmpty ? .all : view.loss?.disks.isEmpty == false ? .older : .nothing
         recorder.add(Loss(shard: shard, span: Span(first, recorder.now), remains: remains))
     }
 }
