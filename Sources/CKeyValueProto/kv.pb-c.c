@@ -4427,22 +4427,24 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor =
   (ProtobufCMessageInit) kv__get_shard_contents_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue kv__shard_copy__part__enum_values_by_number[4] =
+static const ProtobufCEnumValue kv__shard_copy__part__enum_values_by_number[5] =
 {
   { "RECORDS", "KV__SHARD_COPY__PART__RECORDS", 0 },
   { "DIGESTS", "KV__SHARD_COPY__PART__DIGESTS", 1 },
   { "CALLS", "KV__SHARD_COPY__PART__CALLS", 2 },
   { "KEPT", "KV__SHARD_COPY__PART__KEPT", 3 },
+  { "WITNESSED", "KV__SHARD_COPY__PART__WITNESSED", 4 },
 };
 static const ProtobufCIntRange kv__shard_copy__part__value_ranges[] = {
-{0, 0},{0, 4}
+{0, 0},{0, 5}
 };
-static const ProtobufCEnumValueIndex kv__shard_copy__part__enum_values_by_name[4] =
+static const ProtobufCEnumValueIndex kv__shard_copy__part__enum_values_by_name[5] =
 {
   { "CALLS", 2 },
   { "DIGESTS", 1 },
   { "KEPT", 3 },
   { "RECORDS", 0 },
+  { "WITNESSED", 4 },
 };
 const ProtobufCEnumDescriptor kv__shard_copy__part__descriptor =
 {
@@ -4451,9 +4453,9 @@ const ProtobufCEnumDescriptor kv__shard_copy__part__descriptor =
   "Part",
   "Kv__ShardCopy__Part",
   "kv",
-  4,
+  5,
   kv__shard_copy__part__enum_values_by_number,
-  4,
+  5,
   kv__shard_copy__part__enum_values_by_name,
   1,
   kv__shard_copy__part__value_ranges,

@@ -22,10 +22,14 @@ extension NodeHandler {
         var (store, generation, view, isMember) = withStream(shard) {
             ($0.store, $0.generation, $0.view, $0.role.isMember)
         }
-        if let copy = request.copy, copy.part == .kept {
+        if let copy = request.copy, copy.isOfKeptCopy {
             // R10: a later process may lack the copy, and must not pass for an empty one.
             guard node.replication.withLock({ $0.isSource(of: shard, in: copy.view) }) else {
                 throw node.directory.notReady(shard)
+            }
+            if copy.part == .witnessed {
+                frames.response(frame.requestID, try keptSet(request, now: now), to: output)
+                return nil
             }
             guard let kept = node.stores(of: shard).first else {
                 frames.response(frame.requestID, GetShardContentsResponse(), to: output)
@@ -62,6 +66,21 @@ extension NodeHandler {
             connection: frame.connection
         )
         return ContentsAnswer(self, request, bare, store: store, generation: generation, from: cursor)
+    }
+
+    /// S13: a page has one Set, so it is never too large.
+    private func keptSet(_ request: GetShardContentsRequest, now: MonotonicTime) throws(RPCError)
+        -> GetShardContentsResponse
+    {
+        let position = try cursor(request.pageToken, of: request.shard, generation: 0).position
+        let rest = (node.kept[request.shard]?.mark.sets ?? []).dropFirst(Int(clamping: position))
+        var response = GetShardContentsResponse()
+        response.values = rest.prefix(1).map { $0.value(at: now) }
+        if rest.count > 1 {
+            let next = ScanCursor(stripe: 0, position: position + 1)
+            response.nextPageToken = PageToken(incarnation: node.process, store: 0, cursor: next).bytes
+        }
+        return response
     }
 
     /// S6: whether this replica answers a client's page itself.

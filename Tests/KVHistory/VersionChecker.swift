@@ -12,7 +12,7 @@ struct VersionChecker {
     func violation() -> Violation? {
         var ofValue: [[UInt8]: Operation] = [:]
         var ofVersion: [UInt64: Operation] = [:]
-        let revived = readsOfUncommittedEntries()
+        let revived = readsOfUncommittedEntries().union(readsOfKeptSets())
         let revivedValues = Set(revived.compactMap { $0.value })
         for operation in operations where operation.version != 0 {
             let isRevived = revived.contains(operation)
@@ -60,6 +60,14 @@ struct VersionChecker {
             }
         }
         return reads
+    }
+
+    /// A recovery stores the Sets of a dropped witness under a new version. Their first effect is lost (S13).
+    private func readsOfKeptSets() -> [Operation] {
+        operations.filter { $0.isWrite && $0.call?.isReplicated == true }.flatMap { write -> [Operation] in
+            guard let setback = setbacks.first(where: { !$0.precedes(write.span) }) else { return [] }
+            return operations.filter { !$0.isWrite && $0.value == write.value && !$0.span.precedes(setback) }
+        }
     }
 
     /// An operation with a lower version than one that had ended before it began.

@@ -142,6 +142,15 @@ import Testing
         #expect(violations([repeated, revived], after: older).count == 1, "it was executed again after the loss")
     }
 
+    @Test(arguments: [Loss.Remains.older, .all], [false, true])
+    func aDroppedWitnessGivesItsSetAnotherVersion(remains: Loss.Remains, isReplicated: Bool) {
+        var set = write("a", 0...1).asCall(endingAt: 1)
+        set.call?.isReplicated = isReplicated
+        let operations = [set, read("a", 2...3).with(version: 1), read("a", 10...11).with(version: 2)]
+        let found = violations(operations, after: [Loss(shard: 1, span: Span(5000, 8000), remains: remains)])
+        #expect(found.isEmpty == (remains == .older && isReplicated))
+    }
+
     @Test(arguments: ["late", nil]) func aLaterCallClosesAWriteInDoubt(value: String?) {
         let inDoubt = write(value, 2...3, .unknown).asCall(endingAt: 3)
         let seen = [write("a", 0...1), inDoubt, read("a", 10...11), read(value, 12...13)]

@@ -5,9 +5,10 @@ import KVWire
 import Simulation
 import Testing
 
-/// The rules S10 to S12, and the client's rules. Each schedule ends well with its rule, and badly without it.
+/// The rules S10 to S13, and the client's rules. Each schedule ends well with its rule, and badly without it.
 @Suite struct WitnessStoryTests {
     private let both = ["n1", "n2"]
+    private let all = ["n1", "n2", "n3"]
 
     /// Only the witness has what the primary takes.
     private func story(without rule: Ablation?) throws -> Story {
@@ -34,6 +35,62 @@ import Testing
         #expect(story.replicate(story.request("a", "1"), to: both))
         failOver(story)
         #expect((story.cluster.get("a", on: "n2") == "1") == (rule == nil), story.log)
+    }
+
+    /// The primary drops both witnesses, and then its machine is lost. One witness has an earlier write of the key.
+    @Test(arguments: [nil, Ablation.keptWitness], ["n2", "n3"])
+    func droppedWitnessesKeepTheirSets(without rule: Ablation?, behind: String) throws {
+        let story = try Story(all, without: rule, isLocal: true)
+        story.hold(.store, to: behind)
+        story.ask(story.request("a", "earlier", client: 2), "n1")
+        story.hold(.store, .passOn)
+        #expect(story.replicate(story.request("a", "done"), to: all))
+        #expect(story.replicate(story.request("b", "done", client: 3), to: all))
+        loseThePrimary(story, witnesses: ["n2", "n3"])
+        for name in ["n2", "n3"] {
+            let values = ["a", "b"].map { story.cluster.get($0, on: name) }
+            #expect(values == (rule == nil ? ["done", "done"] : ["earlier", "nothing"]), story.log)
+        }
+    }
+
+    /// One replica only witnesses a Set. The other one has its entry, and a later write of the key.
+    @Test(arguments: [nil, Ablation.keptOrder], [("n2", false), ("n2", true), ("n3", false), ("n3", true)])
+    func aKeptSetUndoesNoLaterWrite(without rule: Ablation?, _ later: (behind: String, isDelete: Bool)) throws {
+        let story = try Story(all, without: rule, isLocal: true)
+        story.hold(.store, to: later.behind)
+        #expect(story.replicate(story.request("a", "1"), to: all))
+        if later.isDelete {
+            story.ask(DeleteRequest(key: Array("a".utf8)), "n1")
+        } else {
+            story.ask(story.request("a", "2", client: 2), "n1")
+        }
+        loseThePrimary(story, witnesses: ["n2", "n3"])
+        #expect(story.cluster.get("a", on: "n2") == (rule != nil ? "1" : later.isDelete ? "nothing" : "2"), story.log)
+    }
+
+    @Test func timeRunsForTheSetsOfADroppedWitness() throws {
+        let story = try story(without: nil)
+        for (key, ttl, client): (String, Int64, UInt64) in [("short", 5000, 1), ("long", 60_000, 2)] {
+            var request = story.request(key, "1", client: client)
+            request.ttlMilliseconds = ttl
+            #expect(story.replicate(request, to: both))
+        }
+        loseThePrimary(story, witnesses: ["n2"], after: 10_000)
+        #expect(["short", "long"].map { story.cluster.get($0, on: "n2") } == ["nothing", "1"], story.log)
+    }
+
+    /// The witnesses stand still until they are dropped, learn of that, and then outlive the primary.
+    private func loseThePrimary(_ story: Story, witnesses: [String], after milliseconds: UInt64 = 500) {
+        let cluster = story.cluster
+        for name in witnesses { cluster.hang(name) }
+        story.waitForMembers(["n1"])
+        story.hold(.store, .passOn, .getShardContents)
+        for name in witnesses { cluster.resume(name) }
+        cluster.run(milliseconds: milliseconds)
+        cluster.crash("n1")
+        cluster.network.holds = { $0.link.from == "n1" }
+        #expect(cluster.run(atMost: 20_000) { Set(story.members) == Set(witnesses) }, story.log)
+        cluster.run(milliseconds: 500)
     }
 
     /// A client's second Set says that its first one is closed.

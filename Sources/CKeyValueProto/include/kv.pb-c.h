@@ -84,7 +84,11 @@ typedef enum _Kv__ShardCopy__Part {
   /*
    * The records that the recipient keeps without being a member, for a shard that all members have lost.
    */
-  KV__SHARD_COPY__PART__KEPT = 3
+  KV__SHARD_COPY__PART__KEPT = 3,
+  /*
+   * The Sets that it witnessed when it was last a member. The version of each is that of its last entry then.
+   */
+  KV__SHARD_COPY__PART__WITNESSED = 4
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_COPY__PART)
 } Kv__ShardCopy__Part;
 /*

@@ -103,6 +103,10 @@ package enum Ablation: String, Sendable, CaseIterable {
     case replay
     /// S12: it executes a client's later call first.
     case replayOrder = "replay-order"
+    /// S13: a replica that is dropped forgets what it has witnessed.
+    case keptWitness = "kept-witness"
+    /// S13: a kept Set replaces a record that is newer than its copy.
+    case keptOrder = "kept-order"
     /// W2: a watcher gets changes before they are committed.
     case holdWatch = "hold-watch"
     /// W3: a watch goes on though tombstones after its cursor are gone.

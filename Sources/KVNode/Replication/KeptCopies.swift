@@ -1,5 +1,6 @@
 import KVCore
 import KVStorage
+import KVWire
 import Synchronization
 
 /// How far a kept copy can be trusted (R9).
@@ -13,6 +14,23 @@ struct CopyMark: Sendable {
     var suspects: [[UInt8]: Version] = [:]
     /// The deadlines came from the disk, and no member's clock has confirmed them.
     var hasDiskDeadlines = false
+    /// What the replica witnessed when it was last a member. A node that merges copies adds the Sets of the others.
+    var sets: [KeptSet] = []
+}
+
+/// S13: a replicated Set that may be done, though its entry never reached this copy.
+struct KeptSet: Sendable {
+    /// Its version is that of the copy's last entry: the Set follows that entry.
+    let value: ShardValue
+    /// When its time to live began.
+    let since: MonotonicTime
+
+    func value(at now: MonotonicTime) -> ShardValue {
+        var aged = value
+        let ttl = value.ttlMillisecondsRemaining
+        if ttl > 0 { aged.ttlMillisecondsRemaining = max(1, ttl - Int64(now.milliseconds(since: since))) }
+        return aged
+    }
 }
 
 /// The records of a shard at a node that has no replica of it: of a replica that has ended, or from the disk.
@@ -38,6 +56,7 @@ extension ShardStream {
     /// The mark that this replica's records have if it ends now.
     var markAtEnd: CopyMark {
         var next = role.isMember ? CopyMark(version: commit, isExact: true) : mark ?? CopyMark(version: .none)
+        if role.isMember, keeps(.keptWitness) { next.sets = witnessed.sets.map { $0.kept(after: last) } }
         guard let (entries, _) = entries(from: tail.start, maxBytes: .max) else { return next }
         StreamEntry.forEach(in: entries) { entry in
             entry.forEachRecord { record, _ in next.suspects[Array(record.key)] = entry.header.version }

@@ -45,7 +45,7 @@ struct ShardCopier: Sendable {
         node.environment.send(request, to: source, timeoutMilliseconds: UInt32(node.times.bulk)) { result in
             do throws(RPCError) {
                 let page = try result.get()
-                try take(page)
+                if part.part == .witnessed { try keepSets(of: page) } else { try take(page) }
                 visit(page)
                 let bytes = page.values.reduce(0) { $0 + $1.key.count + $1.value.count }
                 node.copies.count(keys: page.values.count, bytes: bytes, of: shard)
@@ -64,7 +64,7 @@ struct ShardCopier: Sendable {
                     }
                 }
                 let pause =
-                    part.part == .kept
+                    part.isOfKeptCopy
                     ? 0 : node.copies.pause(after: bytes, isRepair: isRepair, now: node.environment.now)
                 if pause == 0 { next() } else { node.environment.after(milliseconds: pause, next) }
             } catch { completion(.failure(error)) }
@@ -110,6 +110,45 @@ struct ShardCopier: Sendable {
         if isStored { return }
         let message = "the memory limit of \(pool.limitBytes) bytes is reached: raise --max-memory"
         throw RPCError(.resourceExhausted, message, reason: .memoryFull)
+    }
+
+    private func keepSets(of page: GetShardContentsResponse) throws(RPCError) {
+        let sets = page.values.map { KeptSet(value: $0, since: node.environment.now) }
+        let isKept = node.withStream(shard) { stream in
+            guard stream.generation == generation else { return false }
+            stream.mark = stream.mark ?? CopyMark(version: .none)
+            stream.mark?.sets += sets
+            return true
+        }
+        guard isKept else { throw .replicaEnded }
+    }
+
+    /// S13: call it when all copies are merged. The Sets get the version with which the new stream begins.
+    func storeKeptSets() -> Result<Void, RPCError> {
+        let (sets, start) = node.withStream(shard) { ($0.mark?.sets ?? [], $0.last) }
+        let context = node.context
+        let isStored = withStore { store in
+            // Of two Sets of a key, that of the longer copy counts.
+            sets.sorted { $0.value.version > $1.value.version }.allSatisfy { set in
+                var value = set.value(at: context.now)
+                let newest = max(store.horizon, version(of: value.key, in: store))
+                guard newest <= value.version || node.ablations.contains(.keptOrder) else { return true }
+                value.version = start
+                return put(value, in: store, ignoresLimit: true, context)
+            }
+        }
+        return isStored == true ? .success(()) : .failure(.replicaEnded)
+    }
+
+    /// Of a value or a tombstone.
+    private func version(of key: [UInt8], in store: ShardStore) -> Version {
+        key.withUnsafeBytes { key in
+            let hash = node.pool.hash(key)
+            let stripe = store.stripe(hash)
+            stripe.lock()
+            defer { stripe.unlock() }
+            return stripe.find(key, hash: hash)?.version ?? .none
+        }
     }
 
     /// False = there is no memory for it.
@@ -161,6 +200,11 @@ struct ShardCopier: Sendable {
             if case .success = result { run(steps.dropFirst(), completion) } else { completion(result) }
         }
     }
+}
+
+extension ShardCopy {
+    /// R10: it asks a source of a recovery, which is no member.
+    var isOfKeptCopy: Bool { part == .kept || part == .witnessed }
 }
 
 extension RPCError {
@@ -226,13 +270,14 @@ extension Node {
         @Sendable func keep(_ result: Result<Void, RPCError>) {
             if case .success = result { whenKept(shard, since: losses, end) } else { end(false) }
         }
+        let sets: ShardCopier.Step = { copier.copy(ShardCopy(part: .witnessed, view: view), $0) }
         switch part {
         case .tail: gatherTail(copier, end)
-        case .copy: copier.copyAll(.kept, keep)
+        case .copy: ShardCopier.run([sets, { copier.copyAll(.kept, $0) }], keep)
         case .newerRecords:
             let horizon = copier.withStore { $0.horizon } ?? .none
-            copier.copy(ShardCopy(part: .kept, view: view, since: horizon), keep)
-        case .ownDisk: keep(.success(()))
+            ShardCopier.run([sets, { copier.copy(ShardCopy(part: .kept, view: view, since: horizon), $0) }], keep)
+        case .ownDisk: keep(copier.storeKeptSets())
         }
     }
 

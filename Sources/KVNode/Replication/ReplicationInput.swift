@@ -82,7 +82,8 @@ enum GatheredPart: Sendable {
     case copy
     /// The records of its kept copy above the primary's horizon. The primary's own copy is the better one below it.
     case newerRecords
-    /// Nothing: the primary waits until its own disk has what it has merged, and nothing else.
+    /// Nothing: the primary stores the kept Sets, and waits until its own disk has what it has merged, and nothing
+    /// else.
     case ownDisk
 }
 

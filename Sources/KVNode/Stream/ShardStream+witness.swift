@@ -7,10 +7,17 @@ struct WitnessedSets {
     struct Witnessed {
         let request: SetRequest
         let hash: UInt64
+        let takenAt: MonotonicTime
         /// When the replica passes it to the primary itself.
         var passAt: MonotonicTime
 
         var bytes: Int { request.key.count + request.value.count }
+
+        func kept(after last: Version) -> KeptSet {
+            let ttl = request.ttlMilliseconds
+            let value = ShardValue(key: request.key, value: request.value, ttlMillisecondsRemaining: ttl, version: last)
+            return KeptSet(value: value, since: takenAt)
+        }
     }
 
     /// A read of a key looks through them all.
@@ -51,7 +58,7 @@ extension ShardStream {
             durability: .memory
         )
         let passAt = context.now + WitnessedSets.waitMilliseconds
-        witnessed.sets.append(.init(request: request, hash: set.place.hash, passAt: passAt))
+        witnessed.sets.append(.init(request: request, hash: set.place.hash, takenAt: context.now, passAt: passAt))
         gate.pointee.hasWitnessed.store(true, ordering: .sequentiallyConsistent)
         return true
     }

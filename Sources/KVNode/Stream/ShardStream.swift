@@ -55,7 +55,7 @@ final class StreamSettings: Sendable {
     func wall(at now: MonotonicTime) -> WallTime { clockOffset.wall(at: now) }
 }
 
-/// One node's replica of one shard, as a state machine without I/O: the rules S1 to S12 of docs/replication.md.
+/// One node's replica of one shard, as a state machine without I/O: the rules S1 to S13 of docs/replication.md.
 ///
 /// `ShardTable` holds it under the shard's lock. This file has what every replica does. The primary's part is in the
 /// files `+execute` and `+followers`.

@@ -577,6 +577,7 @@ class ShardCopy(_message.Message):
     RECORDS: ShardCopy.Part
     SINCE_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
+    WITNESSED: ShardCopy.Part
     buckets: bytes
     part: ShardCopy.Part
     since: int
