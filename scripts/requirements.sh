@@ -21,7 +21,8 @@ beside() {
     "$@" >"$log" 2>&1 </dev/null &
     job=$!
     set +m
-    trap 'kill -- "-$job" 2>/dev/null || true' EXIT
+    job_groups+=("-$job")
+    trap 'kill -- "${job_groups[@]}" 2>/dev/null || true' EXIT
 }
 
 fail() {

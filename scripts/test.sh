@@ -31,9 +31,10 @@ step "build"
 swift build --build-tests "${debug_options[@]}"
 # One test at a time: those with deadlines must not wait for a core behind those that compute.
 tests=(swift test "${debug_options[@]}" --skip-build --no-parallel)
+with_processes='IntegrationTests|KVRegistryTests'
 if [ -n "$quick" ]; then
     step "tests without processes"
-    exec "${tests[@]}" --skip 'IntegrationTests|KVRegistryTests'
+    exec "${tests[@]}" --skip "$with_processes"
 fi
 
 step "programs that the tests start"
@@ -53,16 +54,22 @@ clients() {
     step
 }
 
-step "Swift tests, and the clients' tests beside them"
+# The tests with processes mostly wait, so the others run in the time that they leave. Nothing is built any more.
+step "Swift tests with processes; beside them the other Swift tests, and those of the clients"
+beside .build/unit-tests.log nice -n 10 "${tests[@]}" --ignore-lock --skip "$with_processes"
+unit_tests=$job
 beside .build/clients.log clients
 failed=()
-"${tests[@]}" 2>&1 | tee .build/tests.log || failed+=("the Swift tests")
+"${tests[@]}" --ignore-lock --filter "$with_processes" 2>&1 | tee .build/process-tests.log ||
+    failed+=("the Swift tests with processes")
+wait "$unit_tests" || failed+=("the Swift tests without processes")
 wait "$job" || failed+=("the clients' tests")
-cat .build/clients.log
+cat .build/unit-tests.log .build/clients.log
 step
+logs=(.build/process-tests.log .build/unit-tests.log)
 if [ ${#failed[@]} -gt 0 ]; then
     printf '== failed: %s\n' "${failed[@]}"
-    grep '^✘' .build/tests.log | cut -c -2000 || true
+    grep -h '^✘' "${logs[@]}" | cut -c -2000 || true
 fi
-grep 'Test run with' .build/tests.log | tail -n 1
+for log in "${logs[@]}"; do grep 'Test run with' "$log" | tail -n 1; done
 [ ${#failed[@]} -eq 0 ]
