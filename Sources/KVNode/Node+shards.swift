@@ -112,4 +112,12 @@ extension ShardStore {
         while stripeCount < 64 && stripeCount * shardCount < 512 { stripeCount *= 2 }
         self.init(pool: pool, stripeCount: stripeCount, bucketCount: bucketCount)
     }
+
+    /// Of a key's value or tombstone; none = it has neither.
+    func version(of key: UnsafeRawBufferPointer, hash: UInt64) -> Version {
+        let stripe = stripe(hash)
+        stripe.lock()
+        defer { stripe.unlock() }
+        return stripe.find(key, hash: hash)?.version ?? .none
+    }
 }

@@ -37,20 +37,55 @@ import Testing
         #expect((story.cluster.get("a", on: "n2") == "1") == (rule == nil), story.log)
     }
 
-    /// The primary drops both witnesses, and then its machine is lost. One witness has an earlier write of the key.
-    @Test(arguments: [nil, Ablation.keptWitness], ["n2", "n3"])
-    func droppedWitnessesKeepTheirSets(without rule: Ablation?, behind: String) throws {
+    /// The primary drops both witnesses, and then its machine is lost.
+    @Test(arguments: [nil, Ablation.keptWitness]) func droppedWitnessesKeepTheirSets(without rule: Ablation?) throws {
         let story = try Story(all, without: rule, isLocal: true)
-        story.hold(.store, to: behind)
-        story.ask(story.request("a", "earlier", client: 2), "n1")
+        #expect(story.cluster.set("a", "old", on: "n1") == "done")
         story.hold(.store, .passOn)
         #expect(story.replicate(story.request("a", "done"), to: all))
         #expect(story.replicate(story.request("b", "done", client: 3), to: all))
         loseThePrimary(story, witnesses: ["n2", "n3"])
         for name in ["n2", "n3"] {
             let values = ["a", "b"].map { story.cluster.get($0, on: name) }
-            #expect(values == (rule == nil ? ["done", "done"] : ["earlier", "nothing"]), story.log)
+            #expect(values == (rule == nil ? ["done", "done"] : ["old", "nothing"]), story.log)
         }
+    }
+
+    /// The map has moved the shard meanwhile, so a node without a copy leads the recovery.
+    @Test func aRecoveryFetchesTheSetsOfOtherNodes() throws {
+        let story = try Story(both, others: ["n3"], isLocal: true)
+        let cluster = story.cluster
+        story.hold(.store, .passOn)
+        for (client, key) in ["a", "b"].enumerated() {
+            #expect(story.replicate(story.request(key, key, client: UInt64(client) + 1), to: both))
+        }
+        cluster.hang("n2")
+        story.waitForMembers(["n1"])
+        cluster.crash("n1")
+        cluster.publish(try makeMap([["n3"]]))
+        cluster.network.holds = { $0.link.from == "n1" }
+        cluster.resume("n2")
+        story.waitForMembers(["n3"])
+        cluster.run(milliseconds: 500)
+        #expect(["a", "b"].map { cluster.get($0, on: "n3") } == ["a", "b"], story.log)
+    }
+
+    /// A recovery could take the earlier write, from a copy that has it, for one that follows the Set (S13).
+    @Test(arguments: [nil, Ablation.witnessConflict]) func noSetOvertakesAWriteOfItsKey(without rule: Ablation?) throws
+    {
+        let story = try story(without: rule)
+        story.ask(story.request("a", "earlier", client: 2), "n1")
+        #expect(story.replicate(story.request("a", "later"), to: both) == (rule != nil), story.log)
+    }
+
+    /// The first primary may have written the key above all that the witness has.
+    @Test(arguments: [nil, Ablation.witnessView]) func aWitnessWaitsForTheOpeningEntry(without rule: Ablation?) throws {
+        let story = try Story(all, without: rule, isLocal: true)
+        story.hold(.store, to: "n3")
+        story.cluster.crash("n1")
+        story.waitForMembers(["n2", "n3"])
+        story.cluster.run(milliseconds: 100)
+        #expect(story.replicate(story.request("a", "1"), to: ["n2", "n3"]) == (rule != nil), story.log)
     }
 
     /// One replica only witnesses a Set. The other one has its entry, and a later write of the key.

@@ -89,7 +89,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     case caughtUp = "caught-up"
     /// S10: a witness takes a Set of any view.
     case witnessView = "witness-view"
-    /// S10: a witness takes a second Set of a key.
+    /// S10: a replica takes a Set while an earlier write of its key is under way.
     case witnessConflict = "witness-conflict"
     /// S10: a replica takes a Set while a call on several keys is uncommitted.
     case severalKeys = "several-keys"

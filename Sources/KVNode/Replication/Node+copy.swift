@@ -116,8 +116,12 @@ struct ShardCopier: Sendable {
         let sets = page.values.map { KeptSet(value: $0, since: node.environment.now) }
         let isKept = node.withStream(shard) { stream in
             guard stream.generation == generation else { return false }
-            stream.mark = stream.mark ?? CopyMark(version: .none)
-            stream.mark?.sets += sets
+            var mark = stream.mark ?? CopyMark(version: .none)
+            // An earlier attempt may have fetched them.
+            mark.sets += sets.filter { set in
+                !mark.sets.contains { $0.value.version == set.value.version && $0.value.key == set.value.key }
+            }
+            stream.mark = mark
             return true
         }
         guard isKept else { throw .replicaEnded }
@@ -131,24 +135,15 @@ struct ShardCopier: Sendable {
             // Of two Sets of a key, that of the longer copy counts.
             sets.sorted { $0.value.version > $1.value.version }.allSatisfy { set in
                 var value = set.value(at: context.now)
-                let newest = max(store.horizon, version(of: value.key, in: store))
-                guard newest <= value.version || node.ablations.contains(.keptOrder) else { return true }
+                let newest = value.key.withUnsafeBytes { store.version(of: $0, hash: node.pool.hash($0)) }
+                guard max(newest, store.horizon) <= value.version || node.ablations.contains(.keptOrder) else {
+                    return true
+                }
                 value.version = start
                 return put(value, in: store, ignoresLimit: true, context)
             }
         }
         return isStored == true ? .success(()) : .failure(.replicaEnded)
-    }
-
-    /// Of a value or a tombstone.
-    private func version(of key: [UInt8], in store: ShardStore) -> Version {
-        key.withUnsafeBytes { key in
-            let hash = node.pool.hash(key)
-            let stripe = store.stripe(hash)
-            stripe.lock()
-            defer { stripe.unlock() }
-            return stripe.find(key, hash: hash)?.version ?? .none
-        }
     }
 
     /// False = there is no memory for it.

@@ -130,7 +130,7 @@ extension NodeHandler {
                 !stream.awaitsSeveralKeys
             else { return false }
             guard stream.role.isPrimary else { return stream.witness(set, as: write, view: options.view, context) }
-            guard options.view == stream.view,
+            guard options.view == stream.view, !stream.awaitsWrite(before: set),
                 case .done(let version, let isRepeated) = stream.execute(set, as: write, context)
             else { return false }
             return !isRepeated || version <= stream.acknowledged

@@ -37,8 +37,10 @@ struct WitnessedSets {
 extension ShardStream {
     /// S10: a replica other than the primary takes a replicated Set, or declines.
     mutating func witness(_ set: PlainSet, as write: Write, view named: UInt64, _ context: StreamContext) -> Bool {
-        // Before an opening entry its table may lack the floor that follows a loss.
-        guard named == view || !keeps(.witnessView), publication?.isFirstMember == false, !opening.isNone,
+        // Before the view's opening entry it may lack the floor that follows a loss, and its `last` is not above all
+        // that earlier primaries wrote (S13).
+        guard named == view && last.view == view || !keeps(.witnessView), publication?.isFirstMember == false,
+            !opening.isNone,
             refusal(of: write, context) == nil, !lacksRoom(for: set)
         else { return false }
         switch calls.find(write.call) {
@@ -61,6 +63,12 @@ extension ShardStream {
         witnessed.sets.append(.init(request: request, hash: set.place.hash, takenAt: context.now, passAt: passAt))
         gate.pointee.hasWitnessed.store(true, ordering: .sequentiallyConsistent)
         return true
+    }
+
+    /// S10: the primary has an uncommitted write of the key. The other replicas may lack it, and could not order the
+    /// two.
+    func awaitsWrite(before set: PlainSet) -> Bool {
+        commit < last && store?.version(of: set.key, hash: set.place.hash) ?? .none > commit && keeps(.witnessConflict)
     }
 
     /// S11: a witness forgets a call only when its own table has it, or finds it too old.
