@@ -54,13 +54,15 @@ clients() {
     step
 }
 
-# The tests with processes mostly wait, so the others run in the time that they leave. Nothing is built any more.
+# The tests with processes mostly wait, so the others run in the time that they leave.
+# Two `swift test` cannot share a build folder, so those start from their program.
 step "Swift tests with processes; beside them the other Swift tests, and those of the clients"
-beside .build/unit-tests.log nice -n 10 "${tests[@]}" --ignore-lock --skip "$with_processes"
+beside .build/unit-tests.log env NO_COLOR=1 nice -n 10 "$programs/shardkvPackageTests.xctest" \
+    --testing-library swift-testing --no-parallel --skip "$with_processes"
 unit_tests=$job
 beside .build/clients.log clients
 failed=()
-"${tests[@]}" --ignore-lock --filter "$with_processes" 2>&1 | tee .build/process-tests.log ||
+"${tests[@]}" --filter "$with_processes" 2>&1 | tee .build/process-tests.log ||
     failed+=("the Swift tests with processes")
 wait "$unit_tests" || failed+=("the Swift tests without processes")
 wait "$job" || failed+=("the clients' tests")
