@@ -106,11 +106,14 @@ final class Crowd: Sendable {
 /// Where two threads wait for each other.
 private final class Barrier: Sendable {
     private let arrivals = Atomic(0)
-    private let done = DispatchSemaphore(value: 0)
+    /// Meetings take turns, so that a thread that is one ahead does not take the other one's signal.
+    private let signals = [DispatchSemaphore(value: 0), DispatchSemaphore(value: 0)]
 
     /// The later one does the job, and the other waits for it.
     func meet(_ job: () -> Void) {
-        if arrivals.add(1, ordering: .relaxed).oldValue.isMultiple(of: 2) { return done.wait() }
+        let arrival = arrivals.add(1, ordering: .relaxed).oldValue
+        let done = signals[arrival / 2 % 2]
+        if arrival.isMultiple(of: 2) { return done.wait() }
         job()
         done.signal()
     }
