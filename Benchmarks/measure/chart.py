@@ -45,8 +45,9 @@ def draw(title: str, series: Mapping[str, Points], events: Mapping[str, float] |
         drawn += [text(LEFT + 110 * COLOURS.index(colour), 40, "start", name, colour)]
     for place, (event, second) in enumerate((events or {}).items()):
         drawn += [line(across(second), TOP, across(second), BOTTOM, 'stroke="#555" stroke-dasharray="4 3"')]
-        # Labels of events that are close to each other stand on both sides.
-        drawn += [text(across(second) + (4, -4)[place % 2], TOP - 8, ("start", "end")[place % 2], event, "#555")]
+        # The first of two labels stands before its line, so the labels of close events do not overlap.
+        offset, anchor = (-4, "end") if place == 0 and len(events or {}) > 1 else (4, "start")
+        drawn += [text(across(second) + offset, TOP - 8, anchor, event, "#555")]
     return document(drawn, 330)
 
 
