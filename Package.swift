@@ -192,23 +192,23 @@ let package = Package(
         .target(
             name: "PlannerModel",
             dependencies: ["KVSharding"],
-            path: "Tests/PlannerModel",
+            path: "Tests/Support/PlannerModel",
             swiftSettings: settings
         ),
-        .target(name: "ConformanceVectors", path: "Tests/ConformanceVectors", swiftSettings: settings),
-        .target(name: "ChildProcess", path: "Tests/ChildProcess", swiftSettings: settings),
+        .target(name: "ConformanceVectors", path: "Tests/Support/ConformanceVectors", swiftSettings: settings),
+        .target(name: "ChildProcess", path: "Tests/Support/ChildProcess", swiftSettings: settings),
         // What is done to a cluster and seen of it, and a checker of that: no product, for tests only.
         .target(
             name: "KVHistory",
             dependencies: ["KVCore", "KVWire", "KVSharding"],
-            path: "Tests/KVHistory",
+            path: "Tests/Support/KVHistory",
             swiftSettings: settings
         ),
         // Requests as only faulty and hostile senders make them.
         .target(
             name: "Fuzzing",
             dependencies: ["CKeyValueProto", "CProtobufC", "KVCore", "KVHistory", "KVSharding", "KVWire"],
-            path: "Tests/Fuzzing",
+            path: "Tests/Support/Fuzzing",
             swiftSettings: settings
         ),
         .executableTarget(
@@ -222,10 +222,11 @@ let package = Package(
             swiftSettings: settings
         ),
         // What the repository says, not what it does.
-        .testTarget(name: "TextTests", swiftSettings: settings),
+        .testTarget(name: "TextTests", path: "Tests/Unit/TextTests", swiftSettings: settings),
         .testTarget(
             name: "KVHistoryTests",
             dependencies: ["KVCore", "KVHistory", "KVSharding"],
+            path: "Tests/Unit/KVHistoryTests",
             swiftSettings: settings
         ),
         .testTarget(
@@ -233,6 +234,7 @@ let package = Package(
             dependencies: [
                 "CKeyValueProto", "ConformanceVectors", "KVCore", "KVWire",
             ],
+            path: "Tests/Unit/KVWireTests",
             swiftSettings: settings
         ),
         .testTarget(
@@ -240,18 +242,20 @@ let package = Package(
             dependencies: [
                 "ConformanceVectors", "KVCore", "KVSharding", "PlannerModel",
             ],
+            path: "Tests/Unit/KVShardingTests",
             swiftSettings: settings
         ),
         // Certificates for tests, by the script that users have.
         .target(
             name: "TestCertificates",
             dependencies: ["ChildProcess"],
-            path: "Tests/TestCertificates",
+            path: "Tests/Support/TestCertificates",
             swiftSettings: settings
         ),
         .testTarget(
             name: "KVSecurityTests",
             dependencies: ["COpenSSL", "KVSecurity", "TestCertificates"],
+            path: "Tests/Unit/KVSecurityTests",
             swiftSettings: settings
         ),
         .testTarget(
@@ -259,25 +263,27 @@ let package = Package(
             dependencies: [
                 "KVCore", "KVStorage",
             ],
+            path: "Tests/Unit/KVStorageTests",
             swiftSettings: settings
         ),
         // A process that writes to a registry until it is killed.
         .executableTarget(
             name: "RegistryWorker",
             dependencies: ["KVRegistry"],
-            path: "Tests/RegistryWorker",
+            path: "Tests/Support/RegistryWorker",
             swiftSettings: settings
         ),
         .testTarget(
             name: "KVRegistryTests",
             dependencies: ["ChildProcess", "KVCore", "KVRegistry", .product(name: "NIOCore", package: "swift-nio")],
+            path: "Tests/Process/KVRegistryTests",
             swiftSettings: settings
         ),
         // A disk in memory that loses, tears and refuses writes.
         .target(
             name: "SimulatedDisk",
             dependencies: ["KVDiskLog", "KVSharding"],
-            path: "Tests/SimulatedDisk",
+            path: "Tests/Support/SimulatedDisk",
             swiftSettings: settings
         ),
         .testTarget(
@@ -285,6 +291,7 @@ let package = Package(
             dependencies: [
                 "CLinux", "KVCore", "KVHistory", "KVDiskLog", "KVSharding", "SimulatedDisk",
             ],
+            path: "Tests/Unit/KVDiskLogTests",
             swiftSettings: settings
         ),
         .testTarget(
@@ -294,6 +301,7 @@ let package = Package(
                 "KVNode",
                 "KVDiskLog", "SimulatedDisk",
             ],
+            path: "Tests/Unit/KVNodeTests",
             swiftSettings: settings
         ),
         // Whole clusters in one thread, on a simulated network.
@@ -303,7 +311,7 @@ let package = Package(
                 "KVCore", "KVHistory", "KVRegistry", "KVSecurity", "KVWire", "KVSharding", "KVStorage", "KVDiskLog",
                 "KVNode", "KVClient", "SimulatedDisk",
             ],
-            path: "Tests/Simulation",
+            path: "Tests/Support/Simulation",
             swiftSettings: settings
         ),
         // Runs simulated histories from the command line: scripts/simulate.sh.
@@ -333,6 +341,7 @@ let package = Package(
             dependencies: [
                 "KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVNode", "Simulation",
             ],
+            path: "Tests/Unit/SimulationTests",
             swiftSettings: settings
         ),
         .testTarget(
@@ -340,6 +349,7 @@ let package = Package(
             dependencies: [
                 "KVCore", "KVWire", "KVSharding", "KVClient",
             ],
+            path: "Tests/Unit/KVClientTests",
             swiftSettings: settings
         ),
         .testTarget(
@@ -350,6 +360,7 @@ let package = Package(
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "Logging", package: "swift-log"),
             ],
+            path: "Tests/Unit/NetworkTests",
             swiftSettings: settings
         ),
         .testTarget(
@@ -358,6 +369,7 @@ let package = Package(
                 "CNghttp2", "KVCore", "KVGRPC", "KVSecurity", "KVSharding", "KVEventLoop", "KVWire", "TestCertificates",
                 .product(name: "Logging", package: "swift-log"),
             ],
+            path: "Tests/Unit/KVGRPCTests",
             swiftSettings: settings
         ),
         .testTarget(
@@ -366,11 +378,13 @@ let package = Package(
                 "KVCore", "KVDiskLog", "KVNode", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVServer",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
+            path: "Tests/Unit/ShardKVCommandTests",
             swiftSettings: settings
         ),
         .testTarget(
             name: "FakeClusterTests",
             dependencies: ["KVCore", "KVWire", "FakeCluster", "ShardKVCommand"],
+            path: "Tests/Unit/FakeClusterTests",
             swiftSettings: settings
         ),
         .testTarget(
@@ -379,6 +393,7 @@ let package = Package(
                 "ChildProcess", "KVCore", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVTesting",
                 "TestCertificates",
             ],
+            path: "Tests/Process/IntegrationTests",
             swiftSettings: settings
         ),
         .testTarget(
@@ -392,11 +407,13 @@ let package = Package(
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
             ],
+            path: "Tests/Unit/ShardKVTests",
             swiftSettings: settings
         ),
         .testTarget(
             name: "ShardKVTestingTests",
             dependencies: ["ShardKV", "ShardKVTesting"],
+            path: "Tests/Unit/ShardKVTestingTests",
             swiftSettings: settings
         ),
     ]

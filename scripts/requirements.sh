@@ -104,7 +104,7 @@ help_if_asked() {
     done
 }
 
-# with_own_network COMMAND… runs a command as root, with a network and mounts that end with it: see Tests/Hosts.
+# with_own_network COMMAND… runs a command as root, with a network and mounts that end with it: see Tests/Process/Hosts.
 with_own_network() {
     as_root env PATH="$PATH:/usr/sbin" SHARDKV_BINARY="${SHARDKV_BINARY:-}" SHARDKV_OWN_NETWORK=1 \
         PYTHONDONTWRITEBYTECODE=1 unshare --net --mount "$@"

@@ -26,4 +26,4 @@ for program in docker-compose helm kubectl kube-apiserver kube-controller-manage
 done
 install_missing /usr/sbin/runc:runc umoci:umoci ip:iproute2 openssl:openssl
 provide_etcd
-with_own_network python3 Tests/Hosts/containers.py "$image" "$@"
+with_own_network python3 Tests/Process/Hosts/containers.py "$image" "$@"

@@ -23,4 +23,4 @@ fi
 environment=$PWD/.build/tools/grpc-python
 [ -x "$environment/bin/python" ] || python3 -m venv "$environment"
 "$environment/bin/pip" install --quiet --disable-pip-version-check grpcio grpcio-tools
-with_own_network "$environment/bin/python" Tests/Hosts/grpc_faults.py "$@"
+with_own_network "$environment/bin/python" Tests/Process/Hosts/grpc_faults.py "$@"

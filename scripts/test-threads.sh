@@ -29,7 +29,7 @@ install_missing h2load:nghttp2-client python3:python3
 scratch=$root/.build/thread-sanitizer
 server=$scratch/debug/shardkv
 client=${SHARDKV_BINARY:-$server}
-locks=$root/Tests/ThreadSanitizer/locks.c
+locks=$root/Tests/Support/ThreadSanitizer/locks.c
 mkdir -p "$scratch"
 # Swift's own clang knows Swift's calling convention.
 "$(dirname "$(realpath "$(command -v swift)")")/clang" -c -fPIC -O1 -Wall -Werror -o "$scratch/locks.o" "$locks"
@@ -173,7 +173,7 @@ killed, starts again and copies. At the end all stop by SIGTERM.
 | durable Sets | $durable |
 | gRPC without call ids, at all nodes (answers of any status) | 0 | $(awk '/^status codes:/ { sum += $3 } END { print sum }' "$work"/grpc*.log) |
 
-**Reports: none.** No report is suppressed. \`Tests/ThreadSanitizer/locks.c\` changes what the sanitizer sees in two ways:
+**Reports: none.** No report is suppressed. \`Tests/Support/ThreadSanitizer/locks.c\` changes what the sanitizer sees in two ways:
 - It tells when a contended \`Mutex\` changes hands.
 - Atomic operations of 32 bits, which all locks use, order threads but do not count as accesses. So the use of a freed
   lock alone would go unnoticed.

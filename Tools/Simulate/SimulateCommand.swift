@@ -80,7 +80,7 @@ struct SimulateCommand: AsyncParsableCommand {
         if firstBad != nil { throw ExitCode(1) }
     }
 
-    /// Random histories often need these. Tests/SimulationTests has a story for each other rule.
+    /// Random histories often need these. Tests/Unit/SimulationTests has a story for each other rule.
     private static let commonRules: [Ablation] = [
         .membership, .holdWrite, .holdRead, .callTable, .witnessRead, .gather, .inOrder,
     ]

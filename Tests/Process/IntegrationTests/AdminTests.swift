@@ -1,0 +1,135 @@
+import Foundation
+import Testing
+
+extension ProcessTests {
+    /// What a server tells over HTTP at `--admin-listen`.
+    @Suite(.serialized)
+    struct AdminTests {
+        private func ask(_ port: Int, _ request: String) throws -> String {
+            let connection = try RawConnection(port)
+            connection.send(Array("\(request) HTTP/1.1\r\nHost: localhost\r\n\r\n".utf8))
+            return String(decoding: connection.receiveAll(), as: UTF8.self)
+        }
+
+        @Test func answersHealthReadinessAndMetrics() async throws {
+            let port = try freePorts(1)[0]
+            let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--admin-listen", "127.0.0.1:\(port)"])
+            try await cluster.waitReady()
+            #expect(try await cluster.set("k", "value").exitCode == 0)
+
+            #expect(try ask(port, "GET /healthz").hasPrefix("HTTP/1.1 200 OK\r\n"))
+            #expect(try ask(port, "GET /readyz?verbose").hasSuffix("\r\n\r\nready\n"))
+            let metrics = try ask(port, "GET /metrics")
+            #expect(metrics.contains("\nshardkv_keys{state=\"serving\"} 1\n"), "\(metrics)")
+            #expect(metrics.contains("\nshardkv_ready 1\n"))
+            #expect(metrics.contains("\nshardkv_connections_ended_total{limit=\"memory\"} 0\n"))
+            #expect(try ask(port, "HEAD /metrics").hasSuffix("\r\n\r\n"))
+            let page = try ask(port, "GET /")
+            #expect(
+                page.contains("Content-Type: text/html") && page.contains("Content-Security-Policy: default-src 'none'")
+            )
+            #expect(try ask(port, "GET /status.json").contains(#"{"ready": true, "problems": [], "#))
+            #expect(try ask(port, "GET /keys").hasPrefix("HTTP/1.1 404 "))
+            #expect(try ask(port, "DELETE /metrics").hasPrefix("HTTP/1.1 405 "))
+            #expect(try ask(port, "nonsense").hasPrefix("HTTP/1.1 400 "))
+            let halfClosed = try RawConnection(port)
+            halfClosed.send(Array("GET /metrics HTTP/1.1\r\n\r\n".utf8))
+            halfClosed.endSending()
+            #expect(halfClosed.receiveAll().starts(with: "HTTP/1.1 200 ".utf8))
+            let withBody = try RawConnection(port)
+            withBody.send(Array("GET /healthz HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n".utf8))
+            #expect(withBody.receiveAll().isEmpty)
+        }
+
+        @Test(arguments: ["--shardmap", "--nodes"])
+        func theOneSetOfACommandReachesAReplicaDirectlyIfItIsToBeReplicated(source: String) async throws {
+            let port = try freePorts(1)[0]
+            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], starts: false)
+            try cluster.start("n1")
+            try cluster.start("n2", options: ["--admin-listen", "127.0.0.1:\(port)"])
+            _ = try await cluster.settledMembers()
+            let place = source == "--shardmap" ? cluster.mapPath : "127.0.0.1:\(cluster.port("n1"))"
+            #expect(try await shardkv("set", "plain", "value", source, place).exitCode == 0)
+            #expect(try await shardkv("set", "replicated", "value", "--replicate", source, place).exitCode == 0)
+            try await eventually("n2 has read one ReplicateSet") {
+                try ask(port, "GET /metrics").contains("\nshardkv_requests_total{method=\"ReplicateSet\"} 1\n")
+            }
+        }
+
+        @Test func prometheusTakesItsMetricsAndItsAlarms() async throws {
+            let (port, prometheusPort) = (try freePorts(2)[0], try freePorts(2)[1])
+            let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--admin-listen", "127.0.0.1:\(port)"])
+            try await cluster.waitReady()
+            for number in 0..<64 { try await cluster.set("k", "\(number)") }
+
+            let text = try #require(try ask(port, "GET /metrics").components(separatedBy: "\r\n\r\n").last)
+            let promtool = try tool("promtool")
+            let lint = try await RunningProcess(["check", "metrics"], executable: promtool, input: Array(text.utf8))
+                .finish()
+            #expect(lint.exitCode == 0, "\(lint.text) \(lint.errors)")
+            let packaging = URL(filePath: #filePath).appending(path: "../../../../packaging/prometheus").standardized
+                .path
+            let rules = try await RunningProcess(
+                ["test", "rules", "alerts.test.yml"],
+                executable: promtool,
+                currentDirectory: URL(fileURLWithPath: packaging)
+            ).finish()
+            #expect(rules.exitCode == 0, "\(rules.text) \(rules.errors)")
+
+            let configuration = cluster.directory.appending(path: "prometheus.yml")
+            let yaml = """
+                global: {scrape_interval: 1s, evaluation_interval: 1s}
+                rule_files: [\(packaging)/alerts.yml]
+                scrape_configs: [{job_name: shardkv, static_configs: [{targets: ["127.0.0.1:\(port)"]}]}]
+                """
+            try Data(yaml.utf8).write(to: configuration)
+            let address = "127.0.0.1:\(prometheusPort)"
+            let prometheus = try RunningProcess(
+                [
+                    "--config.file=\(configuration.path)", "--storage.tsdb.path=\(cluster.directory.path)/tsdb",
+                    "--web.listen-address=\(address)",
+                ],
+                executable: try tool("prometheus")
+            )
+            for query in [
+                "shardkv_ready == 1", #"shardkv_requests_total{method="Set"} >= 64"#,
+                #"shardkv_request_seconds_count{method="Set"} > 0"#, #"shardkv_keys{state="serving"} == 1"#,
+            ] {
+                try await eventually(query) {
+                    let words = ["query", "instant", "http://\(address)", query]
+                    return try await RunningProcess(words, executable: promtool).finish().text.contains("=>")
+                }
+            }
+            #expect(prometheus.isRunning)
+        }
+
+        /// All nodes refuse the same map, and still serve.
+        @Test func aRefusedMapIsToldAndLeavesItReady() async throws {
+            let port = try freePorts(1)[0]
+            let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--admin-listen", "127.0.0.1:\(port)"])
+            try await cluster.waitReady()
+            try Data("{}".utf8).write(to: URL(fileURLWithPath: cluster.mapPath), options: .atomic)
+            try await eventually("the refusal") {
+                try ask(port, "GET /readyz").contains("\r\nready\n! n1: the newest shard map is refused")
+            }
+            #expect(try ask(port, "GET /metrics").contains("\nshardkv_map_refused 1\n"))
+        }
+
+        @Test func anAddressInUseIsToldBeforeTheNodeJoins() async throws {
+            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            try await cluster.waitReady()
+            let taken = "127.0.0.1:\(cluster.port("n1"))"
+            let ended = try await shardkv(
+                "server",
+                "--shardmap",
+                cluster.mapPath,
+                "--node",
+                "n1",
+                "--admin-listen",
+                taken,
+                environment: cluster.environment
+            )
+            #expect(ended.exitCode == 2 && ended.errors.contains("--admin-listen \(taken): Address already in use"))
+        }
+    }
+}

@@ -1,0 +1,130 @@
+import Foundation
+import KVNode
+import KVWire
+import ShardKVServer
+import Testing
+
+/// For each fault of the network, the first line names the faulty node or both ends of the broken link, and no line
+/// advises anything against a healthy node.
+@Suite struct NetworkProblemTests {
+    private let waits = "shard 1: n1 waits for n2 and n3: check the network between them"
+
+    @Test func theManualListsAllKindsInTheirOrder() throws {
+        let manual = URL(filePath: #filePath).appending(path: "../../../../docs/operations.md").standardized
+        let text = try String(contentsOf: manual, encoding: .utf8)
+        let table = text.split(separator: "\n", omittingEmptySubsequences: false).drop { $0 != "| kind | meaning |" }
+        let kinds = table.dropFirst(2).prefix { !$0.isEmpty }.map { String($0.split(separator: "`")[1]) }
+        #expect(kinds == Problem.Kind.allCases.map(\.rawValue))
+    }
+
+    @Test func aNodeIsCutOff() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        #expect(cluster.lines == [] && cluster.status.isReady)
+        cluster.cut(["n1"], from: ["n2", "n3"])
+        cluster.wait("n1", for: ["n2", "n3"])
+        #expect(cluster.lines == ["n1 is cut off from n2 and n3: check the network and the firewall of n1", waits])
+        #expect(cluster.status.problems[0].nodes == ["n1"])
+    }
+
+    @Test func aNodeCannotDialOut() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.block(["n3"], to: ["n1", "n2"])
+        #expect(cluster.lines == ["n3 does not reach n1 and n2: check the network and the firewall of n3"])
+    }
+
+    @Test(arguments: [true, false]) func aNodeCannotBeDialled(answersTheCommand: Bool) throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.block(["n1", "n3"], to: ["n2"])
+        if !answersTheCommand { cluster.statuses["n2"] = nil }
+        #expect(cluster.lines == ["n2 runs, but n1 and n3 do not reach it: check the network and the firewall of n2"])
+    }
+
+    @Test func oneLinkIsCutOneWay() throws {
+        for (caller, target) in [("n1", "n2"), ("n3", "n1")] {
+            var cluster = try ObservedCluster(nodes: 3)
+            cluster.block([caller], to: [target])
+            #expect(cluster.lines == ["\(caller) does not reach \(target): check the network between them"])
+        }
+    }
+
+    @Test func oneNodeIsTheBridgeBetweenTheOthers() throws {
+        var three = try ObservedCluster(nodes: 3)
+        three.cut(["n1"], from: ["n3"])
+        #expect(three.lines == ["n1 and n3 do not reach each other: check the network between them"])
+        var five = try ObservedCluster(nodes: 5)
+        five.cut(["n1", "n2"], from: ["n4", "n5"])
+        #expect(five.lines == ["n1", "n2"].map { "\($0) is cut off from n4 and n5: check the network between them" })
+    }
+
+    /// Loss, flapping and a throttled link look alike, from either end.
+    @Test func theLinksOfANodeAreUnstable() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.observe("n2", at: "n3") { $0.isUnstable = true }
+        #expect(
+            cluster.lines == [
+                "messages between n2 and n3 are late or lost: check the network between them, and their load"
+            ]
+        )
+        cluster.observe("n1", at: "n2") { $0.isUnstable = true }
+        #expect(
+            cluster.lines == [
+                "messages between n2 and the nodes n1 and n3 are late or lost: check the network and the load of n2"
+            ]
+        )
+    }
+
+    @Test func aNodeIsPausedOrHasEnded() throws {
+        let replace = "replace it: shardkv shardmap replace n2 NEW --address HOST:PORT"
+        let summary = "n2 does not answer, and 1 shard lacks a replica"
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.silence("n2")
+        #expect(
+            cluster.lines == ["\(summary): check its machine and the network to it; if it is gone for good, \(replace)"]
+        )
+        cluster.silence("n2", hasEnded: true)
+        #expect(cluster.lines == ["\(summary): start it, or \(replace)"])
+    }
+
+    /// `/readyz` has only the status of its own node.
+    @Test func oneNodeAloneDoesNotBlameTheNetworkForANodeThatHasEnded() throws {
+        func lines(hasEnded: Bool) throws -> [String] {
+            var cluster = try ObservedCluster(nodes: 3)
+            cluster.silence("n2", hasEnded: hasEnded)
+            return ClusterStatus(map: cluster.map, nodes: [cluster.status.nodes[0]]).problems.map(\.text)
+        }
+        let (ended, silent) = (try lines(hasEnded: true), try lines(hasEnded: false))
+        #expect(ended == ["n2 has ended, or its port refuses connections: start it, or see shardkv status"])
+        #expect(silent == ["n1 does not reach n2: check the network between them"])
+    }
+
+    @Test func onlyTheCommandDoesNotReachANode() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.statuses["n3"] = nil
+        #expect(cluster.status.problems.map(\.kind) == [.hiddenFromCaller] && cluster.status.isContradictory)
+        #expect(cluster.status.objection(toRecovering: 1, without: "n3") == "n3 runs: n1 hears from it")
+    }
+
+    @Test func theCommandIsCutOffTogetherWithOneNode() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        for name in ["n2", "n3"] { cluster.silence(name) }
+        cluster.wait("n1", for: ["n2", "n3"])
+        #expect(cluster.lines[0].hasPrefix("only n1 answers, and does not reach n2 and n3 either;"))
+        #expect(!cluster.lines.contains { $0.contains("recover") || $0.contains("replace") })
+    }
+
+    @Test func recoverIsAdvisedOnlyIfNoSilentNodeMayRun() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.wait("n1", for: ["n2"])
+        cluster.silence("n2", hasEnded: true)
+        func isAdvised() -> Bool { cluster.lines.contains { $0.contains("shardkv recover") } }
+        #expect(!isAdvised(), "n3 serves the shard")
+        #expect(cluster.status.objection(toRecovering: 1, without: "n2") == "shard 1 is served by n3")
+        #expect(cluster.status.objection(toRecovering: 1, without: "n3") == "n3 is there and answers")
+        cluster.silence("n3")
+        #expect(!isAdvised(), "n3 may serve the shard")
+        cluster.silence("n3", hasEnded: true)
+        #expect(cluster.lines[0].hasSuffix("shardkv recover --without n2"))
+        let alone = ClusterStatus(map: cluster.map, nodes: [cluster.status.nodes[0]])
+        #expect(!alone.problems.contains { $0.text.contains("recover") }, "only n1 was asked")
+    }
+}
