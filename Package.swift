@@ -44,378 +44,169 @@ let package = Package(
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         .target(name: "CLinux"),
         .systemLibrary(name: "CEdit", pkgConfig: "libedit", providers: [.apt(["libedit-dev"])]),
-        .target(name: "KVCore", swiftSettings: settings),
+        .module("KVCore"),
 
         // Layer 2
-        .target(name: "KVWire", dependencies: ["KVCore", "CKeyValueProto"], swiftSettings: settings),
-        .target(name: "KVSharding", dependencies: ["KVCore"], swiftSettings: settings),
-        .target(name: "KVSecurity", dependencies: ["KVCore", "COpenSSL"], swiftSettings: settings),
-        .target(name: "KVDiskLog", dependencies: ["KVCore", "CLinux"], swiftSettings: settings),
-        .target(name: "KVStorage", dependencies: ["KVCore", "CLinux"], swiftSettings: settings),
-        .target(
-            name: "KVRegistry",
-            dependencies: [
-                "KVCore", "CLinux",
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-            ],
-            swiftSettings: settings
-        ),
+        .module("KVWire", ["KVCore", "CKeyValueProto"]),
+        .module("KVSharding", ["KVCore"]),
+        .module("KVSecurity", ["KVCore", "COpenSSL"]),
+        .module("KVDiskLog", ["KVCore", "CLinux"]),
+        .module("KVStorage", ["KVCore", "CLinux"]),
+        .module("KVRegistry", ["KVCore", "CLinux", .nioCore, .nioPosix, .nioHTTP1]),
 
         // Layer 3
-        .target(
-            name: "KVNode",
-            dependencies: [
+        .module(
+            "KVNode",
+            [
                 "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
-                "CKeyValueProto",
-                "CProtobufC",
-            ],
-            swiftSettings: settings
+                "CKeyValueProto", "CProtobufC",
+            ]
         ),
-        .target(name: "KVClient", dependencies: ["KVCore", "KVWire", "KVSharding"], swiftSettings: settings),
-        .target(
-            name: "KVEventLoop",
-            dependencies: [
-                "KVCore", "KVWire", "KVSecurity", "CLinux", .product(name: "Logging", package: "swift-log"),
-            ],
-            swiftSettings: settings
-        ),
-        .target(
-            name: "KVConnections",
-            dependencies: [
-                "KVCore", "KVWire", "KVSecurity",
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "Logging", package: "swift-log"),
-            ],
-            swiftSettings: settings
-        ),
+        .module("KVClient", ["KVCore", "KVWire", "KVSharding"]),
+        .module("KVEventLoop", ["KVCore", "KVWire", "KVSecurity", "CLinux", .logging]),
+        .module("KVConnections", ["KVCore", "KVWire", "KVSecurity", .nioCore, .nioPosix, .logging]),
 
         // Layer 4
-        .target(
-            name: "ShardKV",
-            dependencies: [
-                "KVCore", "KVWire", "KVSecurity", "KVSharding", "KVClient", "KVConnections",
-                .product(name: "CoreMetrics", package: "swift-metrics"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "Logging", package: "swift-log"),
-            ],
-            swiftSettings: settings
+        .module(
+            "ShardKV",
+            [
+                "KVCore", "KVWire", "KVSecurity", "KVSharding", "KVClient", "KVConnections", .metrics, .nioCore,
+                .nioPosix, .logging,
+            ]
         ),
         // The gRPC port of a server.
-        .target(
-            name: "KVGRPC",
-            dependencies: [
-                "CGRPCProto", "CNghttp2", "CProtobufC", "CZlib", "KVCore", "KVWire", "KVEventLoop",
-            ],
-            resources: [.embedInCode("Resources/services.protoset")],
-            swiftSettings: settings
+        .module(
+            "KVGRPC",
+            ["CGRPCProto", "CNghttp2", "CProtobufC", "CZlib", "KVCore", "KVWire", "KVEventLoop"],
+            resources: [.embedInCode("Resources/services.protoset")]
         ),
-        .target(name: "ShardKVTesting", dependencies: ["ShardKV"], swiftSettings: settings),
+        .module("ShardKVTesting", ["ShardKV"]),
         // Apart from ShardKV, so that only the programs that use ServiceLifecycle build it and its dependencies.
-        .target(
-            name: "ShardKVLifecycle",
-            dependencies: ["ShardKV", .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")],
-            swiftSettings: settings
-        ),
+        .module("ShardKVLifecycle", ["ShardKV", .serviceLifecycle]),
         // Assembles a server: membership, data directory, ports, drain.
-        .target(
-            name: "ShardKVServer",
-            dependencies: [
+        .module(
+            "ShardKVServer",
+            [
                 "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
-                "KVNode", "KVEventLoop", "KVConnections", "KVGRPC",
-                .product(name: "Logging", package: "swift-log"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
+                "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", .logging, .nioCore, .nioHTTP1, .nioPosix,
             ],
-            resources: [.embedInCode("Admin/page.html")],
-            swiftSettings: settings
+            resources: [.embedInCode("Admin/page.html")]
         ),
-        .executableTarget(
-            name: "ShardKVCommand",
-            dependencies: [
+        .program(
+            "ShardKVCommand",
+            [
                 "CEdit", "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry",
-                "KVDiskLog",
-                "KVNode", "KVEventLoop", "KVClient", "KVConnections", "ShardKV", "ShardKVServer",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-                .product(name: "Histogram", package: "hdrhistogram-swift"),
-                .product(name: "Logging", package: "swift-log"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-            ],
-            swiftSettings: settings
+                "KVDiskLog", "KVNode", "KVEventLoop", "KVClient", "KVConnections", "ShardKV", "ShardKVServer",
+                .argumentParser, .histogram, .logging, .nioCore, .nioPosix,
+            ]
         ),
         // Plays faulty clusters to clients under development, and judges what they do.
-        .executableTarget(
-            name: "FakeCluster",
-            dependencies: [
-                "KVCore", "KVWire", "KVSharding",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-            ],
-            path: "Tools/FakeCluster",
-            swiftSettings: settings
-        ),
+        .tool("FakeCluster", ["KVCore", "KVWire", "KVSharding", .argumentParser, .nioCore, .nioPosix]),
         // The Swift client as a user's program calls it, for Benchmarks/measure.
-        .executableTarget(
-            name: "client-benchmark",
-            dependencies: ["ShardKV"],
-            path: "Benchmarks/Sources/client-benchmark",
-            swiftSettings: settings
-        ),
+        .program("client-benchmark", ["ShardKV"], path: "Benchmarks/Sources/client-benchmark"),
         // Programs to copy: examples/README.md.
-        .executableTarget(
-            name: "example-rate-limiter",
-            dependencies: ["ShardKV"],
-            path: "examples/swift/RateLimiter",
-            swiftSettings: settings
-        ),
-        .executableTarget(
-            name: "example-idempotency",
-            dependencies: ["ShardKV"],
-            path: "examples/swift/Idempotency",
-            swiftSettings: settings
-        ),
+        .program("example-rate-limiter", ["ShardKV"], path: "examples/swift/RateLimiter"),
+        .program("example-idempotency", ["ShardKV"], path: "examples/swift/Idempotency"),
         // The planner with a large cluster that exists only as a model, for Benchmarks/measure.
-        .executableTarget(
-            name: "planner-benchmark",
-            dependencies: ["KVSharding", "PlannerModel"],
-            path: "Benchmarks/Sources/planner-benchmark",
-            swiftSettings: settings
-        ),
+        .program("planner-benchmark", ["KVSharding", "PlannerModel"], path: "Benchmarks/Sources/planner-benchmark"),
 
         // Tests
-        .target(
-            name: "PlannerModel",
-            dependencies: ["KVSharding"],
-            path: "Tests/Support/PlannerModel",
-            swiftSettings: settings
-        ),
-        .target(name: "ConformanceVectors", path: "Tests/Support/ConformanceVectors", swiftSettings: settings),
-        .target(name: "ChildProcess", path: "Tests/Support/ChildProcess", swiftSettings: settings),
+        .support("PlannerModel", ["KVSharding"]),
+        .support("ConformanceVectors"),
+        .support("ChildProcess"),
         // What is done to a cluster and seen of it, and a checker of that: no product, for tests only.
-        .target(
-            name: "KVHistory",
-            dependencies: ["KVCore", "KVWire", "KVSharding"],
-            path: "Tests/Support/KVHistory",
-            swiftSettings: settings
-        ),
+        .support("KVHistory", ["KVCore", "KVWire", "KVSharding"]),
         // Requests as only faulty and hostile senders make them.
-        .target(
-            name: "Fuzzing",
-            dependencies: ["CKeyValueProto", "CProtobufC", "KVCore", "KVHistory", "KVSharding", "KVWire"],
-            path: "Tests/Support/Fuzzing",
-            swiftSettings: settings
-        ),
-        .executableTarget(
-            name: "Fuzz",
-            dependencies: [
+        .support("Fuzzing", ["CKeyValueProto", "CProtobufC", "KVCore", "KVHistory", "KVSharding", "KVWire"]),
+        .tool(
+            "Fuzz",
+            [
                 "ChildProcess", "COpenSSL", "Fuzzing", "KVRegistry", "KVSecurity", "KVSharding", "KVWire",
-                "TestCertificates",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            path: "Tools/Fuzz",
-            swiftSettings: settings
+                "TestCertificates", .argumentParser,
+            ]
         ),
         // What the repository says, not what it does.
-        .testTarget(name: "TextTests", path: "Tests/Unit/TextTests", swiftSettings: settings),
-        .testTarget(
-            name: "KVHistoryTests",
-            dependencies: ["KVCore", "KVHistory", "KVSharding"],
-            path: "Tests/Unit/KVHistoryTests",
-            swiftSettings: settings
-        ),
-        .testTarget(
-            name: "KVWireTests",
-            dependencies: [
-                "CKeyValueProto", "ConformanceVectors", "KVCore", "KVWire",
-            ],
-            path: "Tests/Unit/KVWireTests",
-            swiftSettings: settings
-        ),
-        .testTarget(
-            name: "KVShardingTests",
-            dependencies: [
-                "ConformanceVectors", "KVCore", "KVSharding", "PlannerModel",
-            ],
-            path: "Tests/Unit/KVShardingTests",
-            swiftSettings: settings
-        ),
+        .unitTests("TextTests"),
+        .unitTests("KVHistoryTests", ["KVCore", "KVHistory", "KVSharding"]),
+        .unitTests("KVWireTests", ["CKeyValueProto", "ConformanceVectors", "KVCore", "KVWire"]),
+        .unitTests("KVShardingTests", ["ConformanceVectors", "KVCore", "KVSharding", "PlannerModel"]),
         // Certificates for tests, by the script that users have.
-        .target(
-            name: "TestCertificates",
-            dependencies: ["ChildProcess"],
-            path: "Tests/Support/TestCertificates",
-            swiftSettings: settings
-        ),
-        .testTarget(
-            name: "KVSecurityTests",
-            dependencies: ["COpenSSL", "KVSecurity", "TestCertificates"],
-            path: "Tests/Unit/KVSecurityTests",
-            swiftSettings: settings
-        ),
-        .testTarget(
-            name: "KVStorageTests",
-            dependencies: [
-                "KVCore", "KVStorage",
-            ],
-            path: "Tests/Unit/KVStorageTests",
-            swiftSettings: settings
-        ),
+        .support("TestCertificates", ["ChildProcess"]),
+        .unitTests("KVSecurityTests", ["COpenSSL", "KVSecurity", "TestCertificates"]),
+        .unitTests("KVStorageTests", ["KVCore", "KVStorage"]),
         // A process that writes to a registry until it is killed.
-        .executableTarget(
-            name: "RegistryWorker",
-            dependencies: ["KVRegistry"],
-            path: "Tests/Support/RegistryWorker",
-            swiftSettings: settings
-        ),
-        .testTarget(
-            name: "KVRegistryTests",
-            dependencies: ["ChildProcess", "KVCore", "KVRegistry", .product(name: "NIOCore", package: "swift-nio")],
-            path: "Tests/Process/KVRegistryTests",
-            swiftSettings: settings
-        ),
+        .program("RegistryWorker", ["KVRegistry"], path: "Tests/Support/RegistryWorker"),
+        .processTests("KVRegistryTests", ["ChildProcess", "KVCore", "KVRegistry", .nioCore]),
         // A disk in memory that loses, tears and refuses writes.
-        .target(
-            name: "SimulatedDisk",
-            dependencies: ["KVDiskLog", "KVSharding"],
-            path: "Tests/Support/SimulatedDisk",
-            swiftSettings: settings
-        ),
-        .testTarget(
-            name: "KVDiskLogTests",
-            dependencies: [
-                "CLinux", "KVCore", "KVHistory", "KVDiskLog", "KVSharding", "SimulatedDisk",
-            ],
-            path: "Tests/Unit/KVDiskLogTests",
-            swiftSettings: settings
-        ),
-        .testTarget(
-            name: "KVNodeTests",
-            dependencies: [
+        .support("SimulatedDisk", ["KVDiskLog", "KVSharding"]),
+        .unitTests("KVDiskLogTests", ["CLinux", "KVCore", "KVHistory", "KVDiskLog", "KVSharding", "SimulatedDisk"]),
+        .unitTests(
+            "KVNodeTests",
+            [
                 "Fuzzing", "KVCore", "KVHistory", "KVWire", "KVSecurity", "KVSharding", "KVStorage", "KVRegistry",
-                "KVNode",
-                "KVDiskLog", "SimulatedDisk",
-            ],
-            path: "Tests/Unit/KVNodeTests",
-            swiftSettings: settings
+                "KVNode", "KVDiskLog", "SimulatedDisk",
+            ]
         ),
         // Whole clusters in one thread, on a simulated network.
-        .target(
-            name: "Simulation",
-            dependencies: [
+        .support(
+            "Simulation",
+            [
                 "KVCore", "KVHistory", "KVRegistry", "KVSecurity", "KVWire", "KVSharding", "KVStorage", "KVDiskLog",
                 "KVNode", "KVClient", "SimulatedDisk",
-            ],
-            path: "Tests/Support/Simulation",
-            swiftSettings: settings
+            ]
         ),
         // Runs simulated histories from the command line: scripts/simulate.sh.
-        .executableTarget(
-            name: "Simulate",
-            dependencies: [
-                "KVHistory", "KVNode", "Simulation",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            path: "Tools/Simulate",
-            swiftSettings: settings
-        ),
+        .tool("Simulate", ["KVHistory", "KVNode", "Simulation", .argumentParser]),
         // Real processes under faults: scripts/chaos.sh.
-        .executableTarget(
-            name: "Chaos",
-            dependencies: [
+        .tool(
+            "Chaos",
+            [
                 "ChildProcess", "KVHistory", "KVRegistry", "KVSharding", "KVWire", "ShardKV", "TestCertificates",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-            ],
-            path: "Tools/Chaos",
-            swiftSettings: settings
+                .argumentParser, .nioCore, .nioPosix,
+            ]
         ),
-        .testTarget(
-            name: "SimulationTests",
-            dependencies: [
-                "KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVNode", "Simulation",
-            ],
-            path: "Tests/Unit/SimulationTests",
-            swiftSettings: settings
+        .unitTests(
+            "SimulationTests",
+            ["KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVNode", "Simulation"]
         ),
-        .testTarget(
-            name: "KVClientTests",
-            dependencies: [
-                "KVCore", "KVWire", "KVSharding", "KVClient",
-            ],
-            path: "Tests/Unit/KVClientTests",
-            swiftSettings: settings
+        .unitTests("KVClientTests", ["KVCore", "KVWire", "KVSharding", "KVClient"]),
+        .unitTests(
+            "NetworkTests",
+            [
+                "KVCore", "KVWire", "KVSecurity", "KVEventLoop", "KVConnections", "TestCertificates", .nioCore,
+                .nioPosix, .logging,
+            ]
         ),
-        .testTarget(
-            name: "NetworkTests",
-            dependencies: [
-                "KVCore", "KVWire", "KVSecurity", "KVEventLoop", "KVConnections", "TestCertificates",
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "Logging", package: "swift-log"),
-            ],
-            path: "Tests/Unit/NetworkTests",
-            swiftSettings: settings
-        ),
-        .testTarget(
-            name: "KVGRPCTests",
-            dependencies: [
+        .unitTests(
+            "KVGRPCTests",
+            [
                 "CNghttp2", "KVCore", "KVGRPC", "KVSecurity", "KVSharding", "KVEventLoop", "KVWire", "TestCertificates",
-                .product(name: "Logging", package: "swift-log"),
-            ],
-            path: "Tests/Unit/KVGRPCTests",
-            swiftSettings: settings
+                .logging,
+            ]
         ),
-        .testTarget(
-            name: "ShardKVCommandTests",
-            dependencies: [
+        .unitTests(
+            "ShardKVCommandTests",
+            [
                 "KVCore", "KVDiskLog", "KVNode", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVServer",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            path: "Tests/Unit/ShardKVCommandTests",
-            swiftSettings: settings
+                .argumentParser,
+            ]
         ),
-        .testTarget(
-            name: "FakeClusterTests",
-            dependencies: ["KVCore", "KVWire", "FakeCluster", "ShardKVCommand"],
-            path: "Tests/Unit/FakeClusterTests",
-            swiftSettings: settings
-        ),
-        .testTarget(
-            name: "IntegrationTests",
-            dependencies: [
+        .unitTests("FakeClusterTests", ["KVCore", "KVWire", "FakeCluster", "ShardKVCommand"]),
+        .processTests(
+            "IntegrationTests",
+            [
                 "ChildProcess", "KVCore", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVTesting",
                 "TestCertificates",
-            ],
-            path: "Tests/Process/IntegrationTests",
-            swiftSettings: settings
+            ]
         ),
-        .testTarget(
-            name: "ShardKVTests",
-            dependencies: [
-                "KVCore", "KVWire", "KVSharding", "KVClient", "ShardKV", "ShardKVLifecycle",
-                .product(name: "CoreMetrics", package: "swift-metrics"),
-                .product(name: "MetricsTestKit", package: "swift-metrics"),
-                .product(name: "Logging", package: "swift-log"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
-            ],
-            path: "Tests/Unit/ShardKVTests",
-            swiftSettings: settings
+        .unitTests(
+            "ShardKVTests",
+            [
+                "KVCore", "KVWire", "KVSharding", "KVClient", "ShardKV", "ShardKVLifecycle", .metrics, .metricsTestKit,
+                .logging, .nioCore, .nioPosix, .serviceLifecycle,
+            ]
         ),
-        .testTarget(
-            name: "ShardKVTestingTests",
-            dependencies: ["ShardKV", "ShardKVTesting"],
-            path: "Tests/Unit/ShardKVTestingTests",
-            swiftSettings: settings
-        ),
+        .unitTests("ShardKVTestingTests", ["ShardKV", "ShardKVTesting"]),
     ]
 )
 
@@ -425,4 +216,43 @@ if Context.environment["SHARDKV_ABLATIONS"] == "1" {
     for target in package.targets where names.contains(target.name) || target.isTest {
         target.swiftSettings = settings + [.define("ABLATIONS", .when(configuration: .release))]
     }
+}
+
+/// Each kind of Swift target, with its folder. The second argument lists its dependencies.
+extension Target {
+    static func module(_ name: String, _ uses: [Dependency] = [], resources: [Resource]? = nil) -> Target {
+        .target(name: name, dependencies: uses, resources: resources, swiftSettings: settings)
+    }
+
+    static func program(_ name: String, _ uses: [Dependency], path: String? = nil) -> Target {
+        .executableTarget(name: name, dependencies: uses, path: path, swiftSettings: settings)
+    }
+
+    static func tool(_ name: String, _ uses: [Dependency]) -> Target {
+        .program(name, uses, path: "Tools/\(name)")
+    }
+
+    static func support(_ name: String, _ uses: [Dependency] = []) -> Target {
+        .target(name: name, dependencies: uses, path: "Tests/Support/\(name)", swiftSettings: settings)
+    }
+
+    static func unitTests(_ name: String, _ uses: [Dependency] = []) -> Target {
+        .testTarget(name: name, dependencies: uses, path: "Tests/Unit/\(name)", swiftSettings: settings)
+    }
+
+    static func processTests(_ name: String, _ uses: [Dependency]) -> Target {
+        .testTarget(name: name, dependencies: uses, path: "Tests/Process/\(name)", swiftSettings: settings)
+    }
+}
+
+extension Target.Dependency {
+    static var argumentParser: Self { .product(name: "ArgumentParser", package: "swift-argument-parser") }
+    static var metrics: Self { .product(name: "CoreMetrics", package: "swift-metrics") }
+    static var histogram: Self { .product(name: "Histogram", package: "hdrhistogram-swift") }
+    static var logging: Self { .product(name: "Logging", package: "swift-log") }
+    static var metricsTestKit: Self { .product(name: "MetricsTestKit", package: "swift-metrics") }
+    static var nioCore: Self { .product(name: "NIOCore", package: "swift-nio") }
+    static var nioHTTP1: Self { .product(name: "NIOHTTP1", package: "swift-nio") }
+    static var nioPosix: Self { .product(name: "NIOPosix", package: "swift-nio") }
+    static var serviceLifecycle: Self { .product(name: "ServiceLifecycle", package: "swift-service-lifecycle") }
 }
