@@ -21,6 +21,7 @@ TYPE_NAMES = {
     "GetShardContentsResponse.GetShardValue": "ShardValue",
     "Member": "View.Member",
     "RegistryEntry": "HeartbeatResponse.ViewEntry",
+    "Settings": "SettingsReport",
     "WriteResponse": "MutationResponse",
 }
 # Messages without a generated type. CallID is written by hand, and has `.none` in place of nil.
@@ -41,6 +42,7 @@ FIELD_NAMES = {
     "RecoverRequest.confirmed": "isConfirmed",
     "RecoverRequest.without": "without node",
     "RecoverResponse.message": "text",
+    "ReplicateSetResponse.durable": "isDurable",
     "ReplicateSetResponse.taken": "isTaken",
     "ShardStatus.epoch": "view",
     "StoreRequest.flush": "flushes",

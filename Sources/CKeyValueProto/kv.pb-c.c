@@ -1162,6 +1162,96 @@ void   kv__get_status_response__free_unpacked
   assert(message->base.descriptor == &kv__get_status_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__settings__init
+                     (Kv__Settings         *message)
+{
+  static const Kv__Settings init_value = KV__SETTINGS__INIT;
+  *message = init_value;
+}
+size_t kv__settings__get_packed_size
+                     (const Kv__Settings *message)
+{
+  assert(message->base.descriptor == &kv__settings__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__settings__pack
+                     (const Kv__Settings *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__settings__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__settings__pack_to_buffer
+                     (const Kv__Settings *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__settings__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__Settings *
+       kv__settings__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__Settings *)
+     protobuf_c_message_unpack (&kv__settings__descriptor,
+                                allocator, len, data);
+}
+void   kv__settings__free_unpacked
+                     (Kv__Settings *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__settings__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__change_settings_request__init
+                     (Kv__ChangeSettingsRequest         *message)
+{
+  static const Kv__ChangeSettingsRequest init_value = KV__CHANGE_SETTINGS_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__change_settings_request__get_packed_size
+                     (const Kv__ChangeSettingsRequest *message)
+{
+  assert(message->base.descriptor == &kv__change_settings_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__change_settings_request__pack
+                     (const Kv__ChangeSettingsRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__change_settings_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__change_settings_request__pack_to_buffer
+                     (const Kv__ChangeSettingsRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__change_settings_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ChangeSettingsRequest *
+       kv__change_settings_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ChangeSettingsRequest *)
+     protobuf_c_message_unpack (&kv__change_settings_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__change_settings_request__free_unpacked
+                     (Kv__ChangeSettingsRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__change_settings_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__problem_report__init
                      (Kv__ProblemReport         *message)
 {
@@ -2970,7 +3060,7 @@ const ProtobufCMessageDescriptor kv__write_response__descriptor =
   (ProtobufCMessageInit) kv__write_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__replicate_set_response__field_descriptors[1] =
+static const ProtobufCFieldDescriptor kv__replicate_set_response__field_descriptors[2] =
 {
   {
     "taken",
@@ -2984,14 +3074,27 @@ static const ProtobufCFieldDescriptor kv__replicate_set_response__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "durable",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReplicateSetResponse, durable),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__replicate_set_response__field_indices_by_name[] = {
+  1,   /* field[1] = durable */
   0,   /* field[0] = taken */
 };
 static const ProtobufCIntRange kv__replicate_set_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor kv__replicate_set_response__descriptor =
 {
@@ -3001,7 +3104,7 @@ const ProtobufCMessageDescriptor kv__replicate_set_response__descriptor =
   "Kv__ReplicateSetResponse",
   "kv",
   sizeof(Kv__ReplicateSetResponse),
-  1,
+  2,
   kv__replicate_set_response__field_descriptors,
   kv__replicate_set_response__field_indices_by_name,
   1,  kv__replicate_set_response__number_ranges,
@@ -4769,7 +4872,7 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[16] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[17] =
 {
   {
     "node",
@@ -4963,6 +5066,18 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "settings",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusResponse, settings),
+    &kv__settings__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
   10,   /* field[10] = cluster */
@@ -4979,6 +5094,7 @@ static const unsigned kv__get_status_response__field_indices_by_name[] = {
   13,   /* field[13] = problems */
   11,   /* field[11] = registry */
   1,   /* field[1] = server_version */
+  16,   /* field[16] = settings */
   7,   /* field[7] = shards */
   4,   /* field[4] = uptime_ms */
 };
@@ -4988,7 +5104,7 @@ static const ProtobufCIntRange kv__get_status_response__number_ranges[4 + 1] =
   { 12, 10 },
   { 15, 12 },
   { 17, 13 },
-  { 0, 16 }
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -4998,11 +5114,152 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  16,
+  17,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
   4,  kv__get_status_response__number_ranges,
   (ProtobufCMessageInit) kv__get_status_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__settings__field_descriptors[4] =
+{
+  {
+    "durability",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Settings, durability),
+    &kv__durability__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "max_key_bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Settings, max_key_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "max_value_bytes",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Settings, max_value_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "revision",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Settings, revision),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__settings__field_indices_by_name[] = {
+  0,   /* field[0] = durability */
+  1,   /* field[1] = max_key_bytes */
+  2,   /* field[2] = max_value_bytes */
+  3,   /* field[3] = revision */
+};
+static const ProtobufCIntRange kv__settings__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__settings__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.Settings",
+  "Settings",
+  "Kv__Settings",
+  "kv",
+  sizeof(Kv__Settings),
+  4,
+  kv__settings__field_descriptors,
+  kv__settings__field_indices_by_name,
+  1,  kv__settings__number_ranges,
+  (ProtobufCMessageInit) kv__settings__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[3] =
+{
+  {
+    "durability",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangeSettingsRequest, durability),
+    &kv__durability__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "max_key_bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangeSettingsRequest, max_key_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "max_value_bytes",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangeSettingsRequest, max_value_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__change_settings_request__field_indices_by_name[] = {
+  0,   /* field[0] = durability */
+  1,   /* field[1] = max_key_bytes */
+  2,   /* field[2] = max_value_bytes */
+};
+static const ProtobufCIntRange kv__change_settings_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ChangeSettingsRequest",
+  "ChangeSettingsRequest",
+  "Kv__ChangeSettingsRequest",
+  "kv",
+  sizeof(Kv__ChangeSettingsRequest),
+  3,
+  kv__change_settings_request__field_descriptors,
+  kv__change_settings_request__field_indices_by_name,
+  1,  kv__change_settings_request__number_ranges,
+  (ProtobufCMessageInit) kv__change_settings_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__problem_report__field_descriptors[7] =
@@ -7140,7 +7397,7 @@ const ProtobufCEnumDescriptor kv__shard_state__descriptor =
   kv__shard_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor kv__kv__method_descriptors[17] =
+static const ProtobufCMethodDescriptor kv__kv__method_descriptors[18] =
 {
   { "Get", &kv__get_request__descriptor, &kv__get_response__descriptor },
   { "Set", &kv__set_request__descriptor, &kv__set_response__descriptor },
@@ -7159,9 +7416,11 @@ static const ProtobufCMethodDescriptor kv__kv__method_descriptors[17] =
   { "Lock", &kv__lock_request__descriptor, &kv__write_response__descriptor },
   { "Scan", &kv__scan_request__descriptor, &kv__scan_response__descriptor },
   { "Watch", &kv__watch_request__descriptor, &kv__watch_response__descriptor },
+  { "ChangeSettings", &kv__change_settings_request__descriptor, &kv__settings__descriptor },
 };
 const unsigned kv__kv__method_indices_by_name[] = {
   8,        /* Authenticate */
+  17,        /* ChangeSettings */
   2,        /* Delete */
   0,        /* Get */
   3,        /* GetShardContents */
@@ -7186,7 +7445,7 @@ const ProtobufCServiceDescriptor kv__kv__descriptor =
   "Kv",
   "Kv__Kv",
   "kv",
-  17,
+  18,
   kv__kv__method_descriptors,
   kv__kv__method_indices_by_name
 };
@@ -7325,6 +7584,14 @@ void kv__kv__watch(ProtobufCService *service,
 {
   assert(service->descriptor == &kv__kv__descriptor);
   service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__change_settings(ProtobufCService *service,
+                             const Kv__ChangeSettingsRequest *input,
+                             Kv__Settings_Closure closure,
+                             void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__kv__init (Kv__Kv_Service *service,
                    Kv__Kv_ServiceDestroy destroy)

@@ -85,9 +85,9 @@ struct Connection: ~Copyable {
     /// The state of a connection in a reserved slot, until it has shown that it may stay.
     var trial = Trial.none
 
-    init(socket: Int32, number: UInt64, limits: Limits, interest: UInt32, deadline: LoopTime) {
+    init(socket: Int32, number: UInt64, limit: RequestLimit, interest: UInt32, deadline: LoopTime) {
         self.socket = socket
-        protocolState = ServerConnection(limits: limits, number: number)
+        protocolState = ServerConnection(limit: limit, number: number)
         self.interest = interest
         self.deadline = deadline
     }
@@ -118,13 +118,13 @@ struct Connection: ~Copyable {
     static func make(
         socket: Int32,
         number: UInt64,
-        limits: Limits,
+        limit: RequestLimit,
         interest: UInt32,
         deadline: LoopTime
     ) -> Pointer {
         let connection = Pointer.allocate(capacity: 1)
         connection.initialize(
-            to: Connection(socket: socket, number: number, limits: limits, interest: interest, deadline: deadline)
+            to: Connection(socket: socket, number: number, limit: limit, interest: interest, deadline: deadline)
         )
         return connection
     }

@@ -1,11 +1,12 @@
 package import KVCore
+package import KVWire
 
 /// Where a server listens, with how many threads, and what it spends at most on its connections.
 package struct ServerConfiguration: Sendable {
     package var listeners: [ListenerConfiguration]
     /// Each thread runs a loop of its own; a connection stays with one of them.
     package var threadCount: Int
-    package var limits: Limits
+    package var requestLimit: RequestLimit
 
     /// A connection's turn ends when its responses reach this size. That bounds the wait of other connections. A client
     /// that never reads costs this much memory, plus one response.
@@ -57,6 +58,6 @@ package struct ServerConfiguration: Sendable {
         precondition(threadCount > 0, "a server needs a thread")
         self.listeners = listeners
         self.threadCount = threadCount
-        self.limits = limits
+        requestLimit = RequestLimit(bytes: limits.maxPayloadBytes)
     }
 }

@@ -57,7 +57,7 @@ extension ServerLoop {
         let connection = Connection.make(
             socket: socket,
             number: acceptor!.makeNumber(),
-            limits: configuration.limits,
+            limit: configuration.requestLimit,
             interest: Epoll.readable,
             deadline: clock.passStart + stallTimeout
         )

@@ -17,7 +17,7 @@ extension HTTP2Connection {
         guard message.count >= 4 else { return fail(call, damage) }
         // The last field of gzip tells the plain size. Nothing beyond that size is inflated.
         let count = Int(UInt32(littleEndian: message.loadUnaligned(fromByteOffset: message.count - 4, as: UInt32.self)))
-        let limit = endpoint.maxRequestBytes(limits.maxPayloadBytes)
+        let limit = endpoint.maxRequestBytes(limits.request.bytes)
         guard count <= limit else {
             let text = "message too large: \(count) bytes after decompression (limit \(limit))"
             return fail(call, RPCError(.resourceExhausted, text, reason: .tooLarge))

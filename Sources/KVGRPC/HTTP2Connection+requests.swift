@@ -126,7 +126,7 @@ extension HTTP2Connection {
         movedBytes += bytes.count
         hasMoved = true
         heldBytes += call.heldBytes - held
-        let limit = endpoint.maxRequestBytes(limits.maxPayloadBytes)
+        let limit = endpoint.maxRequestBytes(limits.request.bytes)
         let announced = call.nextMessageBytes ?? 0
         if announced > limit || call.input.count > limit + Call.prefixBytes {
             let count = max(announced, call.input.count - Call.prefixBytes)

@@ -13,7 +13,7 @@ final class HTTP2Connection: PortSession {
         /// The size limit of a request's header fields, as HTTP/2 counts it.
         var maxHeaderBytes = 16 << 10
         /// The size limit of a message.
-        var maxPayloadBytes: Int
+        var request: RequestLimit
         /// While calls have so much to send, no other one is executed.
         var outputBytes: Int
         /// The time between two looks for slow calls.
@@ -22,7 +22,7 @@ final class HTTP2Connection: PortSession {
         var leastMovedBytes: Int
 
         init(_ configuration: ServerConfiguration) {
-            maxPayloadBytes = configuration.limits.maxPayloadBytes
+            request = configuration.requestLimit
             outputBytes = configuration.outputLimitBytes
             stallMilliseconds = max(1, configuration.frameTimeoutMilliseconds / 2)
             leastMovedBytes = configuration.leastBytesPerSecond * Int(stallMilliseconds) / 1000

@@ -74,6 +74,9 @@ struct ColdMethod: Sendable {
             try handler.node.view(request)
         },
         "kv.Kv.Recover": unary(.medium) { (handler, request: RecoverRequest, now) in handler.node.recover(request) },
+        "kv.Kv.ChangeSettings": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+            throw Refusal.unknownMethod.error(method: frame.method, node: handler.node)
+        },
         // If the server needs no token, it accepts every token.
         "kv.Kv.Authenticate": unary { (handler, request: AuthenticateRequest, now) in AuthenticateResponse() },
         "kv.Peer.Introduce": ColdMethod { (handler, frame, now, output) throws(RPCError) in

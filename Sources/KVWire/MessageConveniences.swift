@@ -31,7 +31,7 @@ extension Hello {
             protocolVersion: UInt32(Preface.version),
             maxKeyBytes: limits.maxKeyBytes,
             maxValueBytes: limits.maxValueBytes,
-            maxPayloadBytes: limits.maxPayloadBytes,
+            maxPayloadBytes: Limits.largestPayloadBytes,
             node: node,
             serverVersion: serverVersion,
             mapEpoch: mapEpoch,

@@ -43,14 +43,19 @@ package struct ServerConnection: ~Copyable {
     /// Among all connections of the server.
     package let number: UInt64
     private var phase = Phase.preface
-    private let limitBytes: Int
-    /// It rises to `limitBytes` with the first larger request of a client that is not anonymous.
+    private let limit: RequestLimit
+    /// It rises to the connection's limit with the first larger request of a client that is not anonymous.
     private var maxPayloadBytes: Int
 
-    package init(limits: Limits, number: UInt64 = 0) {
-        limitBytes = limits.maxPayloadBytes
-        maxPayloadBytes = min(limitBytes, Self.anonymousPayloadBytes)
+    package init(limit: RequestLimit, number: UInt64 = 0) {
+        self.limit = limit
+        maxPayloadBytes = min(limit.bytes, Self.anonymousPayloadBytes)
         self.number = number
+    }
+
+    /// With limits that never change.
+    package init(limits: Limits, number: UInt64 = 0) {
+        self.init(limit: RequestLimit(bytes: limits.maxPayloadBytes), number: number)
     }
 
     /// The preface was right and the connection is open.
@@ -241,10 +246,11 @@ package struct ServerConnection: ~Copyable {
                 }
                 // Handle any other frame after the requests before it.
                 if count > 0 { break scan }
-                if mayGrow(for: other, handler) { continue scan }
+                let limitBytes = self.limitBytes(handler)
+                if mayGrow(for: other, to: limitBytes, handler) { continue scan }
                 if other.type == FrameType.cancel.rawValue { handler.cancel(other.requestID, of: number) }
                 progress.consumed = parsed + FrameHeader.byteCount
-                progress.closes = !handleHeader(other, now: now, output: output)
+                progress.closes = !handleHeader(other, limitBytes: limitBytes, now: now, output: output)
                 return progress
             }
             progress.consumed = parsed
@@ -272,9 +278,15 @@ package struct ServerConnection: ~Copyable {
         }
     }
 
+    /// Another node may have heard of a raised limit before this one, or send a value that is older than a lowered one.
+    @inline(never)
+    private func limitBytes(_ handler: some RequestHandler) -> Int {
+        handler.isMember(connection: number) ? Limits.largestPayloadBytes : limit.bytes
+    }
+
     /// Raises the limit, if that lets this request in and the client is not anonymous.
     @inline(never)
-    private mutating func mayGrow(for header: FrameHeader, _ handler: some RequestHandler) -> Bool {
+    private mutating func mayGrow(for header: FrameHeader, to limitBytes: Int, _ handler: some RequestHandler) -> Bool {
         guard header.type == FrameType.request.rawValue, header.payloadLength <= limitBytes,
             !handler.isAnonymous(connection: number)
         else { return false }
@@ -296,7 +308,9 @@ package struct ServerConnection: ~Copyable {
 
     /// Handles a frame that is not a request, or is too large, by its header alone. Returns false if the connection
     /// ends.
-    private mutating func handleHeader(_ header: FrameHeader, now: MonotonicTime, output: OutputBuffer) -> Bool {
+    private mutating func handleHeader(_ header: FrameHeader, limitBytes: Int, now: MonotonicTime, output: OutputBuffer)
+        -> Bool
+    {
         if header.payloadLength > Self.longestSkip {
             refuse("a frame of \(header.payloadLength) bytes", now: now, output: output)
             return false

@@ -1,4 +1,4 @@
-import KVCore
+package import KVCore
 import KVGRPC
 import KVDiskLog
 package import KVRegistry
@@ -35,6 +35,7 @@ package final class NodeServer: Sendable {
         package var fileSecret: String?
         /// The loops' threads and limits. The listeners follow from the shard map and from `security`.
         package var loops = ServerConfiguration(listeners: [])
+        package var limits = Limits()
         /// 0 = no limit.
         package var maxRecordBytes = 0
         package var drainTimeout = Duration.zero
@@ -174,7 +175,7 @@ package final class NodeServer: Sendable {
             name: configuration.node,
             process: membership.process,
             cluster: identity,
-            limits: configuration.loops.limits,
+            limits: configuration.limits,
             pool: pool,
             serverVersion: configuration.version,
             registry: membership.registry.location,

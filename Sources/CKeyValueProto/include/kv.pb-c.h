@@ -45,6 +45,8 @@ typedef struct Kv__GetShardContentsResponse Kv__GetShardContentsResponse;
 typedef struct Kv__GetShardContentsResponse__GetShardValue Kv__GetShardContentsResponse__GetShardValue;
 typedef struct Kv__GetStatusRequest Kv__GetStatusRequest;
 typedef struct Kv__GetStatusResponse Kv__GetStatusResponse;
+typedef struct Kv__Settings Kv__Settings;
+typedef struct Kv__ChangeSettingsRequest Kv__ChangeSettingsRequest;
 typedef struct Kv__ProblemReport Kv__ProblemReport;
 typedef struct Kv__PeerStatus Kv__PeerStatus;
 typedef struct Kv__LoadSample Kv__LoadSample;
@@ -96,7 +98,7 @@ typedef enum _Kv__ShardCopy__Part {
  */
 typedef enum _Kv__Durability {
   /*
-   * The level of the server's --durability.
+   * The level of the cluster's settings.
    */
   KV__DURABILITY__OF_SERVER = 0,
   /*
@@ -377,10 +379,14 @@ struct  Kv__ReplicateSetResponse
    * The Set is done when all replicas of the view have taken it. Otherwise send it as a Set, with the same call id.
    */
   protobuf_c_boolean taken;
+  /*
+   * Declined because the Set names no level and the cluster's is DURABLE. Further such Sets will be declined too.
+   */
+  protobuf_c_boolean durable;
 };
 #define KV__REPLICATE_SET_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__replicate_set_response__descriptor) \
-    , 0 }
+    , 0, 0 }
 
 
 /*
@@ -914,10 +920,55 @@ struct  Kv__GetStatusResponse
    */
   size_t n_load;
   Kv__LoadSample **load;
+  /*
+   * The cluster's settings, as this node knows them.
+   */
+  Kv__Settings *settings;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL }
+
+
+/*
+ * What all nodes of a cluster share.
+ */
+struct  Kv__Settings
+{
+  ProtobufCMessage base;
+  /*
+   * The level of writes that name none. Never OF_SERVER.
+   */
+  Kv__Durability durability;
+  /*
+   * The limits of new writes. Larger keys and values that are stored already stay usable.
+   */
+  uint32_t max_key_bytes;
+  uint32_t max_value_bytes;
+  /*
+   * Of two answers, the one with the greater revision is newer.
+   */
+  uint64_t revision;
+};
+#define KV__SETTINGS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__settings__descriptor) \
+    , KV__DURABILITY__OF_SERVER, 0, 0, 0 }
+
+
+/*
+ * Changes the cluster's settings; a field that is 0 keeps its setting. Any node answers, once the registry has the
+ * change. The other nodes follow within moments. FAILED_PRECONDITION = a node of the cluster cannot meet the settings.
+ */
+struct  Kv__ChangeSettingsRequest
+{
+  ProtobufCMessage base;
+  Kv__Durability durability;
+  uint32_t max_key_bytes;
+  uint32_t max_value_bytes;
+};
+#define KV__CHANGE_SETTINGS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__change_settings_request__descriptor) \
+    , KV__DURABILITY__OF_SERVER, 0, 0 }
 
 
 /*
@@ -1087,8 +1138,14 @@ struct  Kv__Hello
   ProtobufCMessage base;
   uint64_t server_time_ms;
   uint32_t protocol_version;
+  /*
+   * The limits of new writes at this moment. They may change while the connection lasts.
+   */
   uint32_t max_key_bytes;
   uint32_t max_value_bytes;
+  /*
+   * No frame of this connection is larger, in either direction, however the limits change.
+   */
   uint32_t max_payload_bytes;
   char *node;
   char *server_version;
@@ -1967,6 +2024,44 @@ Kv__GetStatusResponse *
 void   kv__get_status_response__free_unpacked
                      (Kv__GetStatusResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__Settings methods */
+void   kv__settings__init
+                     (Kv__Settings         *message);
+size_t kv__settings__get_packed_size
+                     (const Kv__Settings   *message);
+size_t kv__settings__pack
+                     (const Kv__Settings   *message,
+                      uint8_t             *out);
+size_t kv__settings__pack_to_buffer
+                     (const Kv__Settings   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__Settings *
+       kv__settings__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__settings__free_unpacked
+                     (Kv__Settings *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__ChangeSettingsRequest methods */
+void   kv__change_settings_request__init
+                     (Kv__ChangeSettingsRequest         *message);
+size_t kv__change_settings_request__get_packed_size
+                     (const Kv__ChangeSettingsRequest   *message);
+size_t kv__change_settings_request__pack
+                     (const Kv__ChangeSettingsRequest   *message,
+                      uint8_t             *out);
+size_t kv__change_settings_request__pack_to_buffer
+                     (const Kv__ChangeSettingsRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ChangeSettingsRequest *
+       kv__change_settings_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__change_settings_request__free_unpacked
+                     (Kv__ChangeSettingsRequest *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__ProblemReport methods */
 void   kv__problem_report__init
                      (Kv__ProblemReport         *message);
@@ -2534,6 +2629,12 @@ typedef void (*Kv__GetStatusRequest_Closure)
 typedef void (*Kv__GetStatusResponse_Closure)
                  (const Kv__GetStatusResponse *message,
                   void *closure_data);
+typedef void (*Kv__Settings_Closure)
+                 (const Kv__Settings *message,
+                  void *closure_data);
+typedef void (*Kv__ChangeSettingsRequest_Closure)
+                 (const Kv__ChangeSettingsRequest *message,
+                  void *closure_data);
 typedef void (*Kv__ProblemReport_Closure)
                  (const Kv__ProblemReport *message,
                   void *closure_data);
@@ -2684,6 +2785,10 @@ struct Kv__Kv_Service
                 const Kv__WatchRequest *input,
                 Kv__WatchResponse_Closure closure,
                 void *closure_data);
+  void (*change_settings)(Kv__Kv_Service *service,
+                          const Kv__ChangeSettingsRequest *input,
+                          Kv__Settings_Closure closure,
+                          void *closure_data);
 };
 typedef void (*Kv__Kv_ServiceDestroy)(Kv__Kv_Service *);
 void kv__kv__init (Kv__Kv_Service *service,
@@ -2708,7 +2813,8 @@ void kv__kv__init (Kv__Kv_Service *service,
       function_prefix__ ## transact,\
       function_prefix__ ## lock,\
       function_prefix__ ## scan,\
-      function_prefix__ ## watch  }
+      function_prefix__ ## watch,\
+      function_prefix__ ## change_settings  }
 void kv__kv__get(ProtobufCService *service,
                  const Kv__GetRequest *input,
                  Kv__GetResponse_Closure closure,
@@ -2777,6 +2883,10 @@ void kv__kv__watch(ProtobufCService *service,
                    const Kv__WatchRequest *input,
                    Kv__WatchResponse_Closure closure,
                    void *closure_data);
+void kv__kv__change_settings(ProtobufCService *service,
+                             const Kv__ChangeSettingsRequest *input,
+                             Kv__Settings_Closure closure,
+                             void *closure_data);
 typedef struct Kv__Peer_Service Kv__Peer_Service;
 struct Kv__Peer_Service
 {
@@ -2870,6 +2980,8 @@ extern const ProtobufCMessageDescriptor kv__get_shard_contents_response__descrip
 extern const ProtobufCMessageDescriptor kv__get_shard_contents_response__get_shard_value__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__settings__descriptor;
+extern const ProtobufCMessageDescriptor kv__change_settings_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__peer_status__descriptor;
 extern const ProtobufCMessageDescriptor kv__load_sample__descriptor;

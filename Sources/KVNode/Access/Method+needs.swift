@@ -20,7 +20,7 @@ extension Method {
         case .get, .getShardContents, .scan, .watch: .permission(.read)
         case .set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock: .permission(.write)
         case .heartbeat, .store, .gather, .passOn: .membership
-        case .recover: .permission(.administer)
+        case .recover, .changeSettings: .permission(.administer)
         default: Method.all.contains { $0.method == self } ? .permission(.administer) : .nothing
         }
     }

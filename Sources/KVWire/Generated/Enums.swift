@@ -5,7 +5,7 @@ public import CKeyValueProto
 
 /// The least that a write needs of the disks. A server may give it more.
 public enum DurabilityLevel: UInt8, Sendable, CaseIterable {
-    /// The level of the server's --durability.
+    /// The level of the cluster's settings.
     case ofServer = 0
     /// Answer only when the record is on the disks of all replicas.
     case durable = 1

@@ -376,19 +376,24 @@ package struct MutationResponse: GeneratedMessage, Hashable {
 package struct ReplicateSetResponse: GeneratedMessage, Hashable {
     /// The Set is done when all replicas of the view have taken it. Otherwise send it as a Set, with the same call id.
     package var isTaken: Bool
+    /// Declined because the Set names no level and the cluster's is DURABLE. Further such Sets will be declined too.
+    package var isDurable: Bool
 
     package init(
-        isTaken: Bool = false
+        isTaken: Bool = false,
+        isDurable: Bool = false
     ) {
         self.isTaken = isTaken
+        self.isDurable = isDurable
     }
 
     package init(_ message: Kv__ReplicateSetResponse) {
         self.isTaken = message.taken != 0
+        self.isDurable = message.durable != 0
     }
 
     package var maxEncodedBytes: Int {
-        3
+        6
     }
 
     @inline(__always)
@@ -404,6 +409,7 @@ package struct ReplicateSetResponse: GeneratedMessage, Hashable {
     func cMessage(in arena: inout Arena) -> Kv__ReplicateSetResponse {
         var message = Self.blank
         message.taken = self.isTaken ? 1 : 0
+        message.durable = self.isDurable ? 1 : 0
         return message
     }
 }
@@ -1624,6 +1630,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var peers: [PeerStatus]
     /// The last five minutes, the oldest sample first.
     package var load: [LoadSample]
+    /// The cluster's settings, as this node knows them.
+    package var settings: SettingsReport?
 
     package init(
         node: String = "",
@@ -1641,7 +1649,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         connections: ConnectionUsage? = nil,
         problems: [ProblemReport] = [],
         peers: [PeerStatus] = [],
-        load: [LoadSample] = []
+        load: [LoadSample] = [],
+        settings: SettingsReport? = nil
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -1659,6 +1668,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.problems = problems
         self.peers = peers
         self.load = load
+        self.settings = settings
     }
 
     package init(_ message: Kv__GetStatusResponse) {
@@ -1678,10 +1688,11 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.problems = UnsafeBufferPointer(start: message.problems, count: message.n_problems).map { ProblemReport($0!.pointee) }
         self.peers = UnsafeBufferPointer(start: message.peers, count: message.n_peers).map { PeerStatus($0!.pointee) }
         self.load = UnsafeBufferPointer(start: message.load, count: message.n_load).map { LoadSample($0!.pointee) }
+        self.settings = message.settings == nil ? nil : SettingsReport(message.settings!.pointee)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 125
+        var count = 132
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -1696,6 +1707,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         for element in self.peers { count += element.maxEncodedBytes }
         count += 7 * self.load.count
         for element in self.load { count += element.maxEncodedBytes }
+        count += self.settings?.maxEncodedBytes ?? 0
         return count
     }
 
@@ -1731,6 +1743,106 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.peers = arena.list(self.peers) { element, arena in element.stored(in: &arena) }
         message.n_load = self.load.count
         message.load = arena.list(self.load) { element, arena in element.stored(in: &arena) }
+        message.settings = self.settings?.stored(in: &arena)
+        return message
+    }
+}
+
+/// What all nodes of a cluster share.
+package struct SettingsReport: GeneratedMessage, Hashable {
+    /// The level of writes that name none. Never OF_SERVER.
+    package var durability: DurabilityLevel
+    /// The limits of new writes. Larger keys and values that are stored already stay usable.
+    package var maxKeyBytes: Int
+    package var maxValueBytes: Int
+    /// Of two answers, the one with the greater revision is newer.
+    package var revision: UInt64
+
+    package init(
+        durability: DurabilityLevel = .ofServer,
+        maxKeyBytes: Int = 0,
+        maxValueBytes: Int = 0,
+        revision: UInt64 = 0
+    ) {
+        self.durability = durability
+        self.maxKeyBytes = maxKeyBytes
+        self.maxValueBytes = maxValueBytes
+        self.revision = revision
+    }
+
+    package init(_ message: Kv__Settings) {
+        self.durability = DurabilityLevel(message.durability)
+        self.maxKeyBytes = Int(clamping: message.max_key_bytes)
+        self.maxValueBytes = Int(clamping: message.max_value_bytes)
+        self.revision = message.revision
+    }
+
+    package var maxEncodedBytes: Int {
+        28
+    }
+
+    @inline(__always)
+    static var blank: Kv__Settings {
+        var message = Kv__Settings()
+        kv__settings__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__Settings {
+        var message = Self.blank
+        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
+        message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
+        message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
+        message.revision = self.revision
+        return message
+    }
+}
+
+/// Changes the cluster's settings; a field that is 0 keeps its setting. Any node answers, once the registry has the
+/// change. The other nodes follow within moments. FAILED_PRECONDITION = a node of the cluster cannot meet the settings.
+package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
+    package var durability: DurabilityLevel
+    package var maxKeyBytes: Int
+    package var maxValueBytes: Int
+
+    package init(
+        durability: DurabilityLevel = .ofServer,
+        maxKeyBytes: Int = 0,
+        maxValueBytes: Int = 0
+    ) {
+        self.durability = durability
+        self.maxKeyBytes = maxKeyBytes
+        self.maxValueBytes = maxValueBytes
+    }
+
+    package init(_ message: Kv__ChangeSettingsRequest) {
+        self.durability = DurabilityLevel(message.durability)
+        self.maxKeyBytes = Int(clamping: message.max_key_bytes)
+        self.maxValueBytes = Int(clamping: message.max_value_bytes)
+    }
+
+    package var maxEncodedBytes: Int {
+        18
+    }
+
+    @inline(__always)
+    static var blank: Kv__ChangeSettingsRequest {
+        var message = Kv__ChangeSettingsRequest()
+        kv__change_settings_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ChangeSettingsRequest {
+        var message = Self.blank
+        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
+        message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
+        message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
         return message
     }
 }
@@ -2131,8 +2243,10 @@ package struct ShardStatus: GeneratedMessage, Hashable {
 package struct Hello: GeneratedMessage, Hashable {
     package var serverTimeMilliseconds: UInt64
     package var protocolVersion: UInt32
+    /// The limits of new writes at this moment. They may change while the connection lasts.
     package var maxKeyBytes: Int
     package var maxValueBytes: Int
+    /// No frame of this connection is larger, in either direction, however the limits change.
     package var maxPayloadBytes: Int
     package var node: String
     package var serverVersion: String

@@ -36,6 +36,8 @@ extension Method {
     @inlinable public static var scan: Method { Method(rawValue: 0x000F) }
     /// `kv.Kv.Watch`.
     @inlinable public static var watch: Method { Method(rawValue: 0x0010) }
+    /// `kv.Kv.ChangeSettings`.
+    @inlinable public static var changeSettings: Method { Method(rawValue: 0x0011) }
     /// `kv.Peer.Introduce`.
     @inlinable public static var introduce: Method { Method(rawValue: 0x0100) }
     /// `kv.Peer.Heartbeat`.
@@ -126,6 +128,11 @@ extension ScanRequest: RequestMessage {
 extension WatchRequest: RequestMessage {
     package typealias Response = WatchResponse
     package static var method: Method { .watch }
+}
+
+extension ChangeSettingsRequest: RequestMessage {
+    package typealias Response = SettingsReport
+    package static var method: Method { .changeSettings }
 }
 
 extension IntroduceRequest: RequestMessage {

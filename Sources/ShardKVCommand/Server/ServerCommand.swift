@@ -245,6 +245,7 @@ extension ServerCommand {
         server.grpcListen = grpcListen
         server.fileSecret = try secret.read()
         server.loops = ServerConfiguration(listeners: [], threadCount: threads, limits: limits)
+        server.limits = limits
         server.loops.maxWaitMilliseconds = UInt64(maxWait / .milliseconds(1))
         server.loops.memoryBudgetBytes = connectionBytes
         server.loops.maxConnections = maxConnections ?? OpenFileLimit.maxConnections

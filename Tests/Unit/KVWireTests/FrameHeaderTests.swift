@@ -80,7 +80,7 @@ struct FrameHeaderTests {
                 #expect(frame.error == error)
             }
         }
-        #expect(StatusCode.allCases.map(\.rawValue) == Array(0...16))
+        #expect(StatusCode.allCases.map(\.rawValue) == Array(0...17))
         #expect(Reason.allCases.map(\.rawValue) == [0, 1, 2, 3, 5, 6, 8, 9, 10, 11, 12, 13, 14])
     }
 
@@ -102,6 +102,7 @@ struct MethodTests {
             (.replicateSet, "kv.Kv.ReplicateSet"), (.raiseVersions, "kv.Kv.RaiseVersions"),
             (.increment, "kv.Kv.Increment"), (.touch, "kv.Kv.Touch"), (.transact, "kv.Kv.Transact"),
             (.lock, "kv.Kv.Lock"), (.scan, "kv.Kv.Scan"), (.watch, "kv.Kv.Watch"),
+            (.changeSettings, "kv.Kv.ChangeSettings"),
             (.introduce, "kv.Peer.Introduce"), (.heartbeat, "kv.Peer.Heartbeat"), (.store, "kv.Peer.Store"),
             (.gather, "kv.Peer.Gather"), (.passOn, "kv.Peer.PassOn"),
         ]

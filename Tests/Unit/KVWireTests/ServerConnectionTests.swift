@@ -280,7 +280,7 @@ struct ServerConnectionTests {
         let hello = try Hello(decoding: frames[0].payload)
         #expect(hello.serverTimeMilliseconds == ConnectionDriver.now.milliseconds)
         #expect(hello.protocolVersion == 2)
-        #expect(hello.maxPayloadBytes == Limits().maxPayloadBytes)
+        #expect(hello.maxPayloadBytes == Limits.largestPayloadBytes)
     }
 
     @Test(arguments: [

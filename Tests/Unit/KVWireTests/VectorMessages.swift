@@ -73,7 +73,21 @@ enum VectorMessages {
             )
         case "RecoverResponse": RecoverResponse(text: fields.text("message"), applies: fields.flag("applies"))
         case "AuthenticateRequest": AuthenticateRequest(token: fields.text("token"))
-        case "ReplicateSetResponse": ReplicateSetResponse(isTaken: fields.flag("taken"))
+        case "ReplicateSetResponse":
+            ReplicateSetResponse(isTaken: fields.flag("taken"), isDurable: fields.flag("durable"))
+        case "ChangeSettingsRequest":
+            ChangeSettingsRequest(
+                durability: fields.durability,
+                maxKeyBytes: fields.number("max_key_bytes"),
+                maxValueBytes: fields.number("max_value_bytes")
+            )
+        case "Settings":
+            SettingsReport(
+                durability: fields.durability,
+                maxKeyBytes: fields.number("max_key_bytes"),
+                maxValueBytes: fields.number("max_value_bytes"),
+                revision: fields.number("revision")
+            )
         case "RaiseVersionsRequest":
             RaiseVersionsRequest(shard: fields.number("shard"), above: Version(rawValue: fields.number("above")))
         case "RaiseVersionsResponse": RaiseVersionsResponse()

@@ -121,6 +121,11 @@ def write_frames():
     yield request("replicate", method, {**apple, "view": "7", "call": CALL})
     yield response("replicate: taken", method, {"taken": True})
     yield response("replicate: declined", method, {})
+    yield response("replicate: declined as durable", method, {"durable": True})
+    method = "kv.Kv.ChangeSettings"
+    settings = {"durability": "LOGGED", "max_key_bytes": 1024, "max_value_bytes": 1 << 20}
+    yield request("change settings", method, settings)
+    yield response("change settings", method, {**settings, "revision": "7"})
     method = "kv.Kv.RaiseVersions"
     yield request("raise versions", method, {"shard": 3, "above": VERSION})
     yield response("raise versions", method, {})

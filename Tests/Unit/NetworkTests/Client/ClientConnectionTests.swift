@@ -211,14 +211,16 @@ import Testing
     }
 
     @Test func aRequestBeyondTheServersLimitDoesNotLeave() async throws {
-        let server = try await ScriptedServer.start(Self.echo)
+        var hello = ScriptedServer.defaultHello
+        hello.maxPayloadBytes = 2124
+        let server = try await ScriptedServer.start(hello: hello, Self.echo)
         let connections = connect(server)
         let request = SetRequest(key: [1], value: [UInt8](repeating: 0, count: 10_000))
         let failure = await #expect(throws: RPCError.self) {
             try await connections.send(request, to: "n1", timeoutMilliseconds: 30_000)
         }
         #expect(failure?.code == .invalidArgument)
-        #expect(failure?.message.contains("\(ScriptedServer.defaultHello.maxPayloadBytes)") == true)
+        #expect(failure?.message.contains("2124") == true)
         #expect(try await get(connections) == "k")
         await connections.close()
         try await server.stop()

@@ -241,7 +241,9 @@ struct ServerRequestTests {
     }
 
     @Test func tooLargeARequestLeavesTheConnectionUsable() throws {
-        let server = try TestServer { $0.limits = Limits(maxKeyBytes: 10, maxValueBytes: 1000) }
+        let server = try TestServer {
+            $0.requestLimit.bytes = Limits(maxKeyBytes: 10, maxValueBytes: 1000).maxPayloadBytes
+        }
         let client = try server.client()
         let header = FrameHeader(type: .request, code: Method.set.rawValue, requestID: 1)
         try client.send(TestClient.frame(header, .init(repeating: 0, count: 500_000)))

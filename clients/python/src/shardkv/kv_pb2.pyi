@@ -37,6 +37,16 @@ class CallId(_message.Message):
     number: int
     def __init__(self, client: _Optional[int] = ..., number: _Optional[int] = ..., first_open: _Optional[int] = ..., began_ms: _Optional[int] = ...) -> None: ...
 
+class ChangeSettingsRequest(_message.Message):
+    __slots__ = ["durability", "max_key_bytes", "max_value_bytes"]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    durability: Durability
+    max_key_bytes: int
+    max_value_bytes: int
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ...) -> None: ...
+
 class Condition(_message.Message):
     __slots__ = ["absent", "present", "value", "version"]
     ABSENT_FIELD_NUMBER: _ClassVar[int]
@@ -215,7 +225,7 @@ class GetStatusRequest(_message.Message):
     def __init__(self, with_load: bool = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["cluster", "connections", "draining", "load", "map_epoch", "map_error", "memory_bytes", "memory_limit_bytes", "node", "num_shards", "peers", "problems", "registry", "server_version", "shards", "uptime_ms"]
+    __slots__ = ["cluster", "connections", "draining", "load", "map_epoch", "map_error", "memory_bytes", "memory_limit_bytes", "node", "num_shards", "peers", "problems", "registry", "server_version", "settings", "shards", "uptime_ms"]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
@@ -230,6 +240,7 @@ class GetStatusResponse(_message.Message):
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     REGISTRY_FIELD_NUMBER: _ClassVar[int]
     SERVER_VERSION_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
     UPTIME_MS_FIELD_NUMBER: _ClassVar[int]
     cluster: str
@@ -246,9 +257,10 @@ class GetStatusResponse(_message.Message):
     problems: _containers.RepeatedCompositeFieldContainer[ProblemReport]
     registry: str
     server_version: str
+    settings: Settings
     shards: _containers.RepeatedCompositeFieldContainer[ShardStatus]
     uptime_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ...) -> None: ...
 
 class GetViewRequest(_message.Message):
     __slots__ = ["shard"]
@@ -489,10 +501,12 @@ class RegistryEntry(_message.Message):
     def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class ReplicateSetResponse(_message.Message):
-    __slots__ = ["taken"]
+    __slots__ = ["durable", "taken"]
+    DURABLE_FIELD_NUMBER: _ClassVar[int]
     TAKEN_FIELD_NUMBER: _ClassVar[int]
+    durable: bool
     taken: bool
-    def __init__(self, taken: bool = ...) -> None: ...
+    def __init__(self, taken: bool = ..., durable: bool = ...) -> None: ...
 
 class ScanRequest(_message.Message):
     __slots__ = ["keys_only", "max_page_bytes", "page_token", "prefix"]
@@ -564,6 +578,18 @@ class SetResponse(_message.Message):
     version: int
     was_found: bool
     def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ..., was_found: bool = ..., value: _Optional[bytes] = ...) -> None: ...
+
+class Settings(_message.Message):
+    __slots__ = ["durability", "max_key_bytes", "max_value_bytes", "revision"]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    durability: Durability
+    max_key_bytes: int
+    max_value_bytes: int
+    revision: int
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class ShardCopy(_message.Message):
     __slots__ = ["buckets", "part", "since", "view"]

@@ -1,0 +1,14 @@
+import Synchronization
+
+/// The largest payload that a server takes from a client, in bytes. All connections share it, and it may change while
+/// they last.
+package final class RequestLimit: Sendable {
+    private let storage: Atomic<Int>
+
+    package init(bytes: Int) { storage = Atomic(bytes) }
+
+    package var bytes: Int {
+        get { storage.load(ordering: .relaxed) }
+        set { storage.store(newValue, ordering: .relaxed) }
+    }
+}
