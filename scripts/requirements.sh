@@ -107,5 +107,5 @@ help_if_asked() {
 # with_own_network COMMAND… runs a command as root, with a network and mounts that end with it: see Tests/Process/Hosts.
 with_own_network() {
     as_root env PATH="$PATH:/usr/sbin" SHARDKV_BINARY="${SHARDKV_BINARY:-}" SHARDKV_OWN_NETWORK=1 \
-        PYTHONDONTWRITEBYTECODE=1 unshare --net --mount "$@"
+        PYTHONPATH=Tests/Support PYTHONDONTWRITEBYTECODE=1 unshare --net --mount "$@"
 }

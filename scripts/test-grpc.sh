@@ -34,4 +34,4 @@ if [ ! -x "$example" ] || [ examples/grpc/example.cc -nt "$example" ] || [ proto
     read -ra libraries < <(pkg-config --cflags --libs grpc++ protobuf)
     g++ -I "$stubs" -o "$example" examples/grpc/example.cc "$stubs"/kv.*.cc "${libraries[@]}"
 fi
-PYTHONPATH=$stubs "$environment/bin/python" -m unittest discover -s Tests/Process/GRPC
+PYTHONPATH=$stubs:Tests/Support "$environment/bin/python" -m unittest discover -s Tests/Process/GRPC

@@ -19,4 +19,4 @@ if [ -z "${SHARDKV_BINARY:-}" ]; then
     SHARDKV_BINARY=$(swift build -c release --product shardkv --show-bin-path)/shardkv
 fi
 export SHARDKV_BINARY
-exec python3 Tests/Process/Page/drive.py "$@"
+PYTHONPATH=Tests/Support exec python3 Tests/Process/Page/drive.py "$@"

@@ -15,7 +15,10 @@ import signal
 import sys
 from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
+
 import measure_tests
+from harness import HarnessError
 from programs import MeasureError, note
 from report import RESULTS, Report
 
@@ -84,7 +87,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
         measure_tests.run() if options.command == "test" else measure(options)
-    except MeasureError as error:
+    except HarnessError as error:
         sys.exit(f"error: {error}")
     except (BrokenPipeError, KeyboardInterrupt):
         os._exit(130)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from programs import ROOT, call, install
+from harness import ROOT, call, install
 
 
 def counting(program: Path, folder: Path, *options: object) -> list[object]:

@@ -1,21 +1,20 @@
-"""Our own servers, as nodes of a shard map that can be replaced while they run."""
+"""The clusters that are measured. They are bare, unlike the reference cluster: a figure adds what it is about."""
 
 from __future__ import annotations
 
 import json
 import re
-import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
-from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
-from machines import Machines
-from processes import Process, cores_for, flags, free_port
-from programs import ROOT, MeasureError, c_program, call, messages, shardkv
+import harness
+from harness import ROOT, Network, fetch, free_port
+from processes import Process, cores_for, prefer
+from programs import MeasureError, c_program, messages, shardkv
 from servers import Server, listed
 from wire import GET_VIEW, Connection
 
@@ -29,7 +28,11 @@ def all_on(*nodes: str, shards: int = 8) -> Owners:
 
 
 def in_a_ring(nodes: int, shards: int, replicas: int) -> Owners:
-    return {str(shard + 1): [f"n{(shard + place) % nodes + 1}" for place in range(replicas)] for shard in range(shards)}
+    return {str(shard): names for shard, names in enumerate(harness.in_a_ring(nodes, shards, replicas), 1)}
+
+
+def by_number(owners: Owners) -> list[list[str]]:
+    return [owners[shard] for shard in sorted(owners, key=int)]
 
 
 def stored_owners(name: str) -> Owners:
@@ -37,7 +40,7 @@ def stored_owners(name: str) -> Owners:
 
 
 class Cluster:
-    """Nodes n1, n2, … on free ports of 127.0.0.1, or of machines. All serve when the `with` begins."""
+    """Nodes n1, n2, … with a map file, and without disks, TLS and etcd. All serve when the `with` begins."""
 
     def __init__(
         self,
@@ -45,41 +48,85 @@ class Cluster:
         owners: Owners,
         threads: int = 0,
         program: Command | dict[str, Command] = (),
-        machines: Machines | None = None,
+        network: Network | None = None,
+        etcd_members: int = 1,
         delay_microseconds: int = 0,
         **options: object,
     ) -> None:
         """With `threads`, servers have cores of their own. `program` runs `shardkv`; the options are the servers'.
 
         A program or option that is a dict has a value for each node. The delay is that of each way between all hosts.
+        In a network, each node and each member of etcd has its own host.
         """
+        self._size, self.owners, self._delay = size, owners, delay_microseconds
         self._program, self._options = program or [shardkv()], {"threads": threads or 1, **options}
-        self._machines, self._delay = machines, delay_microseconds
-        self.owners, self.ports = owners, {f"n{number + 1}": free_port() for number in range(size)}
         self._cores, self._load_cores = cores_for(threads) if threads else ([], [])
+        self._place = {"network": network, "etcd_members": etcd_members if network else 0}
+        self.nodes: dict[str, Server] = {}
+        """Those that run."""
+
+    def _layout(self) -> dict[str, Any]:
+        """The harness's arguments that place the shards."""
+        return {"shard_map": by_number(self.owners)}
+
+    def _routing(self) -> dict[str, object]:
+        """Writes name no view where the node may have to forward them."""
+        return {"shards": len(self.owners), "view": int(len(self.ports) == 1)}
 
     def __enter__(self) -> Cluster:
+        bare = {"disks": False, "secure": False, "admin": False, **self._place, **self._layout()}
         with ExitStack() as stack:
-            self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shardkv-measure.")))
-            self.hosts = {node: self._machines.add(node) for node in self.ports} if self._machines else {}
-            if self._machines:
-                self._options |= {"insecure": True, "registry": self._machines.registry(self.folder)}
+            self._servers = stack.enter_context(
+                harness.Cluster(self._size, **bare, program=shardkv(), cores=self._cores, start=False)
+            )
+            self.folder, self.map, self.etcd = self._servers.folder, self._servers.map, self._servers.etcd
+            for member in self.etcd.processes.values() if self.etcd else ():
+                prefer(member.id)
             if self._delay:
                 # The map names a relay before each server, so that every connection passes through one.
                 behind = {node: free_port() for node in self.ports}
                 self._options["listen"] = {node: f"127.0.0.1:{port}" for node, port in behind.items()}
                 pairs = [port for node in behind for port in (self.ports[node], behind[node])]
                 stack.enter_context(Process(c_program("delay-relay"), self._delay, *pairs))
-            self.map = self.write_map("servers", self.ports)
-            self.nodes: dict[str, Server] = {}
-            self._stack = stack
             for node in self.ports:
                 self.start(node)
-            # First all signals, then all waits: nodes that end hand over to each other.
-            stack.callback(lambda: [node.process.terminate() for node in self.nodes.values()])
             self.wait_ready()
             self._stack = stack.pop_all()
         return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    @property
+    def ports(self) -> dict[str, int]:
+        return {name: node.port for name, node in self._servers.nodes.items()}
+
+    @property
+    def processes(self) -> list[harness.Process]:
+        return [node.process for node in self.nodes.values()]
+
+    def add(self, node: str) -> str:
+        """Prepares another node, and returns its address."""
+        return self._servers.add_node(node).address
+
+    def start(self, name: str) -> None:
+        def own(value: Any) -> Any:
+            return value[name] if isinstance(value, dict) else value
+
+        node = self._servers.nodes[name]
+        node.program = own(self._program)
+        node.options |= {option: own(value) for option, value in self._options.items()}
+        self._servers.start(name)
+        prefer(node.process.id)
+        self.nodes[name] = Server(node.process, "kv", node.port, self._load_cores, self._routing())
+
+    def stop(self, node: str) -> None:
+        del self.nodes[node]
+        self._servers.stop(node)
+
+    def kill(self, node: str) -> None:
+        del self.nodes[node]
+        self._servers.kill(node)
 
     def restart(self, node: str) -> Server:
         """Ends a server in order and starts it again; it serves then."""
@@ -88,54 +135,16 @@ class Cluster:
         self.wait_ready()
         return self.nodes[node]
 
-    def __exit__(self, *_: object) -> None:
-        self._stack.close()
-
-    @property
-    def processes(self) -> list[Process]:
-        return [node.process for node in self.nodes.values()]
-
-    def start(self, node: str) -> None:
-        place = self._machines.on(node) if self._machines else []
-
-        def own(value: Any) -> Any:
-            return value[node] if isinstance(value, dict) else value
-
-        options = {name: own(value) for name, value in self._options.items()} | {"shardmap": self.map, "node": node}
-        process = Process(*place, *own(self._program), "server", *flags(options), cores=self._cores)
-        # Writes name no view where the node may have to forward them.
-        routing = {"shards": len(self.owners), "view": int(len(self.ports) == 1)}
-        self.nodes[node] = Server(self._stack.enter_context(process), "kv", self.ports[node], self._load_cores, routing)
-
-    def stop(self, node: str) -> None:
-        """As an operator does: the node hands its shards over, and ends."""
-        process = self.nodes.pop(node).process
-        process.terminate()
-        if process.finish() != 0:
-            raise MeasureError(f"{node} failed: {process.errors[-1000:]}")
-
     def write_map(self, name: str, ports: dict[str, int]) -> Path:
-        """Replaces a map's file at once, as an operator does."""
-        nodes = {node: {"address": self.hosts.get(node, "127.0.0.1"), "port": port} for node, port in ports.items()}
-        new = self.folder / f"{name}.new"
-        new.write_text(json.dumps({"numShards": len(self.owners), "nodes": nodes, "shards": self.owners}))
-        return new.replace(self.folder / f"{name}.json")
+        """A map file for clients."""
+        return self._servers.write_map(by_number(self.owners), ports, name)
 
     def move(self, owners: Owners) -> None:
         self.owners = owners
-        self.write_map("servers", self.ports)
+        self._servers.write_map(by_number(owners))
 
     def wait_ready(self) -> None:
-        """Until each shard is served by all its nodes."""
-        with Process(shardkv(), "status", "--wait-ready", 300, "--shardmap", self.map) as status:
-            while status.is_running:
-                for name, node in self.nodes.items():
-                    if not node.process.is_running:
-                        code = node.process.finish()
-                        raise MeasureError(f"{name} ended with code {code}: {node.process.errors[:3000]}")
-                time.sleep(0.02)
-            if status.finish() != 0:
-                raise MeasureError(f"the cluster is not ready: {status.output}{status.errors}")
+        self._servers.wait_ready()
 
     def wait_settled(self) -> None:
         """Until each shard's first node is its primary, which takes some seconds longer."""
@@ -146,7 +155,10 @@ class Cluster:
         raise MeasureError("the primaries are not those that the map lists first")
 
     def command(self, *words: object) -> str:
-        return call(shardkv(), *words, "--shardmap", self.map)
+        return self._servers.run(*words)
+
+    def launch(self, *words: object) -> harness.Process:
+        return self._servers.launch(*words)
 
     def view(self, shard: str) -> tuple[int, str]:
         """The number of a shard's view, and its primary."""
@@ -183,9 +195,7 @@ def one_node(shards: int = 8, **options: Any) -> Iterator[Server]:
 
 def metric(address: str, pattern: str) -> float:
     """A sample of a node's /metrics. The pattern is for its name behind `shardkv_`, with its labels."""
-    with closing(HTTPConnection(address)) as connection:
-        connection.request("GET", "/metrics")
-        text = connection.getresponse().read().decode()
+    text = fetch(f"http://{address}/metrics").decode()
     sample = re.search(rf"^shardkv_{pattern} (\S+)", text, re.IGNORECASE | re.MULTILINE)
     if not sample:
         raise MeasureError(f"/metrics has no shardkv_{pattern}")

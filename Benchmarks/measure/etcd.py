@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import signal
 from collections.abc import Generator, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
-from processes import Process, cores_for, eventually, flags, free_port
-from programs import MeasureError, debian_program, messages
-from wire import GRPCConnection
-
-NODES = ("e1", "e2", "e3")
+from harness import Etcd, Process, call, etcd_program, eventually
+from processes import cores_for, prefer
+from programs import VERSIONS, MeasureError, messages
 
 
 def varint(number: int) -> bytes:
@@ -47,24 +45,12 @@ def transactions(key: bytes, value: bytes) -> Generator[bytes, bytes, None]:
         revision = decode(answer[1])[3]
 
 
-def is_leader(port: int) -> bool:
-    with GRPCConnection(port, "/etcdserverpb.Maintenance/Status") as connection:
-        status = decode(connection.call([b""])[0])
-    return status.get(4) == decode(status[1])[2]
-
-
 @contextmanager
 def etcd(folder: str) -> Iterator[tuple[list[Process], int]]:
     """Three members, and the leader's port."""
-    ports, peers = [free_port() for _ in NODES], {node: f"http://127.0.0.1:{free_port()}" for node in NODES}
-    command = [*debian_program("etcd", "etcd-server"), "--initial-cluster", ",".join(map("=".join, peers.items()))]
-    with ExitStack() as stack:
-        members = []
-        for node, port in zip(NODES, ports):
-            own = {"name": node, "data_dir": f"{folder}/etcd-{node}"}
-            own |= dict.fromkeys(["listen_client_urls", "advertise_client_urls"], f"http://127.0.0.1:{port}")
-            own |= dict.fromkeys(["listen_peer_urls", "initial_advertise_peer_urls"], peers[node])
-            members.append(stack.enter_context(Process(*command, *flags(own), cores=cores_for(1)[0])))
-            # After SIGTERM a leader waits for a successor.
-            stack.callback(members[-1].send, signal.SIGKILL)
-        yield members, eventually("etcd has a leader", lambda: next(filter(is_leader, ports), None))
+    VERSIONS["etcd"] = call(etcd_program(), "--version").partition("\n")[0]
+    with Etcd(3, folder=Path(folder), cores=cores_for(1)[0]) as members:
+        for process in members.processes.values():
+            prefer(process.id)
+        leader = members.addresses[eventually("etcd has a leader", members.leader)]
+        yield list(members.processes.values()), int(leader.rpartition(":")[2])

@@ -9,8 +9,9 @@ import unittest
 from pathlib import Path
 
 from cluster import Cluster, in_a_ring, one_node
+from harness import ROOT
 from processes import Process
-from programs import ROOT, c_program
+from programs import c_program
 from samples import in_turns, ratios, spread
 from servers import Server, serving
 

@@ -5,39 +5,20 @@ from __future__ import annotations
 import importlib.util
 import os
 import shutil
-import subprocess
 import sys
 import tempfile
 from functools import cache
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parents[2]
-TOOLS = ROOT / ".build/tools"
+from harness import ROOT, TOOLS, HarnessError, call, install
+
 VERSIONS: dict[str, str] = {}
 """What the programs that this run used say of themselves."""
 
 
-class MeasureError(Exception):
+class MeasureError(HarnessError):
     """Tells the user why a figure cannot be measured."""
-
-
-def call(*words: object) -> str:
-    """What a program prints; raises MeasureError with the last lines if it fails."""
-    command = [str(word) for word in words]
-    try:
-        result = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
-    except OSError as error:
-        raise MeasureError(f"{command[0]} does not run: {error.strerror}") from None
-    if result.returncode != 0:
-        last = (result.stdout + result.stderr).splitlines()[-20:]
-        raise MeasureError("\n".join([f"{command[0]} ended with code {result.returncode}:", *last]))
-    return result.stdout
-
-
-def install(*requirements: str) -> None:
-    """Installs the Debian packages whose command is missing; each requirement is COMMAND:PACKAGE."""
-    call("bash", "-c", 'source "$0" && install_missing "$@"', ROOT / "scripts/requirements.sh", *requirements)
 
 
 def note(text: str) -> None:

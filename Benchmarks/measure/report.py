@@ -10,7 +10,8 @@ import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from programs import ROOT, VERSIONS
+from harness import ROOT
+from programs import VERSIONS
 
 RESULTS = ROOT / "docs/results"
 

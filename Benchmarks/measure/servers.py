@@ -8,7 +8,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from processes import Process, cores_for, flags, free_port
+from harness import flags, free_port
+from processes import Process, cores_for
 from programs import MeasureError, c_program, debian_program, valkey_server
 
 PEERS = ["valkey", "memcached", "redis", "echo"]

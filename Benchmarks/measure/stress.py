@@ -12,7 +12,8 @@ from typing import Any
 
 import chart
 from cluster import Cluster
-from processes import Process, flags
+from harness import flags
+from processes import Process
 from programs import MeasureError, shardkv
 from report import Report
 

@@ -16,8 +16,9 @@ from pathlib import Path
 
 from cluster import Cluster, in_a_ring, metric
 from figures.replication import BUSY, NODES, compared, load_on, three, until_replicated, valkeys, with_cpu
-from processes import Process, cores_for, eventually, free_port
-from programs import ROOT, VERSIONS, MeasureError, python_package
+from harness import ROOT, eventually, free_port
+from processes import Process, cores_for
+from programs import VERSIONS, MeasureError, python_package
 from report import Report
 from samples import in_turns
 from servers import Result, result, serving
@@ -51,12 +52,12 @@ def ended(program: Process) -> Result:
 
 def disturb(cluster: Cluster, node: str, is_kill: bool) -> None:
     """Kills a node and starts it again, or stops it for a while. Afterwards all serve again."""
-    process = cluster.nodes[node].process
-    process.send(signal.SIGKILL if is_kill else signal.SIGSTOP)
     if is_kill:
-        process.finish()
+        cluster.kill(node)
         cluster.start(node)
     else:
+        process = cluster.nodes[node].process
+        process.send(signal.SIGSTOP)
         time.sleep(HANG_SECONDS)
         process.send(signal.SIGCONT)
     time.sleep(0.3)

@@ -13,7 +13,8 @@ from pathlib import Path
 
 from callgrind import counted, counting
 from cluster import Cluster, all_on, one_node
-from processes import Process, cores_for, flags, free_port
+from harness import flags, free_port
+from processes import Process, cores_for
 from programs import grpc_peer, swift_client
 from report import Report
 from samples import Results, in_turns, middle, ratios, spread

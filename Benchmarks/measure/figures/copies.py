@@ -14,7 +14,7 @@ from argparse import Namespace
 from functools import partial
 
 from cluster import Cluster, in_a_ring, metric
-from processes import free_port
+from harness import free_port
 from programs import MeasureError
 from report import Report
 from stress import Stress

@@ -20,7 +20,8 @@ from pathlib import Path
 from typing import Any
 
 from cluster import Cluster, all_on, metric, one_node
-from processes import Process, free_port
+from harness import free_port
+from processes import Process, free_threads
 from programs import MeasureError
 from report import Report
 from samples import in_turns, middle, ratios, spread
@@ -103,7 +104,7 @@ def durable(report: Report, options: Namespace) -> None:
             servers[level] = stack.enter_context(valkey("--appendonly", "yes", "--appendfsync", level))
         for connections, depth, cores in ((1, 1, "one"), (16, 16, "one"), (64, 64, "one"), (64, 64, "any")):
             for server in servers.values() if cores == "any" else ():
-                server.process.free_threads(but="loop-0" if server.protocol == "kv" else "valkey-server")
+                free_threads(server.process.id, but="loop-0" if server.protocol == "kv" else "valkey-server")
             load = {"get_percent": 0, "connections": connections, "depth": depth, "seconds": options.seconds}
             in_flight = connections * depth
             turns = {name: partial(one.run, **load) for name, one in servers.items()}

@@ -12,8 +12,7 @@ import time
 from argparse import Namespace
 
 from cluster import Cluster, in_a_ring
-from processes import Process, free_port
-from programs import MeasureError, shardkv
+from programs import MeasureError
 from report import Report
 from stress import Stress
 
@@ -30,9 +29,7 @@ def restart(cluster: Cluster) -> None:
 
 def change(cluster: Cluster, *words: object, new: str) -> None:
     """A command that needs a new node, which starts as soon as the map names it."""
-    cluster.ports[new] = free_port()
-    address = f"127.0.0.1:{cluster.ports[new]}"
-    with Process(shardkv(), "shardmap", *words, new, "--address", address, "--shardmap", cluster.map) as command:
+    with cluster.launch("shardmap", *words, new, "--address", cluster.add(new)) as command:
         while f'"{new}"' not in cluster.map.read_text():
             if not command.is_running:
                 raise MeasureError(command.errors)

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from cluster import Cluster, in_a_ring
-from machines import Machines
+from harness import Network
 from programs import shardkv
 from report import Report
 from stress import Stress
@@ -30,29 +30,29 @@ OPTIONS = {
 }
 NODES, KINDS = 5, ("Get", "Set")
 LOAD = {"get_qps": 1000, "set_qps": 1000, "num_keys": 100, "ttl": "none", "duration": "900s"}
-Fault = Callable[[Cluster, Machines, str, float], None]
+Fault = Callable[[Cluster, Network, str, float], None]
 
 
-def kill(cluster: Cluster, _: Machines, node: str, seconds: float) -> None:
-    cluster.nodes.pop(node).process.send(signal.SIGKILL)
+def kill(cluster: Cluster, _: Network, node: str, seconds: float) -> None:
+    cluster.kill(node)
     time.sleep(seconds)
     cluster.start(node)
 
 
-def hang(cluster: Cluster, _: Machines, node: str, seconds: float) -> None:
+def hang(cluster: Cluster, _: Network, node: str, seconds: float) -> None:
     process = cluster.nodes[node].process
     process.send(signal.SIGSTOP)
     time.sleep(seconds)
     process.send(signal.SIGCONT)
 
 
-def cut(_: Cluster, machines: Machines, node: str, seconds: float) -> None:
-    machines.connect(node, False)
+def cut(_: Cluster, network: Network, node: str, seconds: float) -> None:
+    network.connect(node, False)
     time.sleep(seconds)
-    machines.connect(node, True)
+    network.connect(node, True)
 
 
-def restart(cluster: Cluster, _: Machines, node: str, _seconds: float) -> None:
+def restart(cluster: Cluster, _: Network, node: str, _seconds: float) -> None:
     cluster.stop(node)
     cluster.start(node)
 
@@ -68,12 +68,12 @@ class Case:
 def under_load(name: str, case: Case, report: Report, options: Namespace) -> None:
     rounds = options.rounds if name in FAULTS else 1
     with ExitStack() as stack:
-        machines = None if case.one_machine else stack.enter_context(Machines())
-        cluster = stack.enter_context(Cluster(NODES, in_a_ring(NODES, case.shards, case.replicas), machines=machines))
+        network = None if case.one_machine else stack.enter_context(Network())
+        cluster = stack.enter_context(Cluster(NODES, in_a_ring(NODES, case.shards, case.replicas), network=network))
         stress = stack.enter_context(Stress(cluster, **LOAD))
         time.sleep(1)
         for node in list(cluster.nodes) * rounds:
-            case.fault(cluster, machines, node, options.seconds)
+            case.fault(cluster, network, node, options.seconds)
             cluster.wait_ready()
         time.sleep(1)
         stress.end()
@@ -89,14 +89,12 @@ def under_load(name: str, case: Case, report: Report, options: Namespace) -> Non
 
 def first_start(report: Report, _: Namespace) -> None:
     shardkv()
-    for registry, place in (("a directory", nullcontext), ("etcd", Machines)):
-        with place() as machines:
+    for registry, place in (("a directory", nullcontext), ("etcd", Network)):
+        with place() as network:
             began = time.monotonic()
-            with Cluster(NODES, in_a_ring(NODES, shards=5000, replicas=3), machines=machines) as cluster:
+            with Cluster(NODES, in_a_ring(NODES, shards=5000, replicas=3), network=network):
                 seconds = f"{time.monotonic() - began:.1f} s, target 30"
                 report.row({"registry": registry, "5,000 shards are ready after": seconds})
-                for process in cluster.processes:
-                    process.send(signal.SIGKILL)
 
 
 FAULTS = {"killed": Case(kill), "hangs": Case(hang), "cut off": Case(cut), "restarted": Case(restart)}

@@ -17,7 +17,8 @@ from functools import partial
 from typing import Any
 
 from cluster import one_node
-from processes import Process, cores_for, eventually, free_port
+from harness import eventually, free_port
+from processes import Process, cores_for
 from programs import MeasureError, debian_program, grpc_peer, messages
 from report import Report
 from samples import in_turns, ratios, spread

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from callgrind import counted, counting
 from cluster import Cluster, all_on
-from processes import free_port
+from harness import HarnessError, free_port
 from programs import MeasureError, messages, note, shardkv
 from report import RESULTS, Report
 from servers import result
@@ -75,7 +75,7 @@ class Counter:
                 if self.cluster.view("1")[0] == view:
                     return [counts[node] for node in nodes]
                 problem = "the view has changed"
-            except MeasureError as error:
+            except HarnessError as error:
                 problem = str(error)
             note(f"once more: {problem}")
         raise MeasureError(problem)

@@ -8,20 +8,16 @@ from __future__ import annotations
 
 import json
 import os
-import signal
-import tempfile
 import time
 from argparse import Namespace
 from collections import Counter
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 from cluster import Cluster
-from processes import Process, flags, free_port
-from programs import MeasureError, call, messages, shardkv, swift_program
+from harness import call, flags
+from programs import MeasureError, messages, shardkv, swift_program
 from report import Report
-from servers import Server
 from stress import Stress
 from wire import GET_VIEW, Connection
 
@@ -36,32 +32,16 @@ class PlannedCluster(Cluster):
         super().__init__(size, {})
         self._shards = shards
 
+    def _layout(self) -> dict[str, Any]:
+        return {"policy": {"shards": self._shards, "replace_after": f"{WAIT_SECONDS}s"}}
+
+    def _routing(self) -> dict[str, object]:
+        return {"shards": self._shards, "view": 0}
+
     def __enter__(self) -> PlannedCluster:
-        with ExitStack() as stack:
-            self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shardkv-measure.")))
-            self._stack, self.nodes, self._registry = stack, {}, self.folder / "registry"
-            policy = {"nodes": len(self.ports), "shards": self._shards, "replace_after": f"{WAIT_SECONDS}s"}
-            call(shardkv(), "init", "--registry", self._registry, *flags(policy))
-            for node in self.ports:
-                self.start(node)
-            stack.callback(lambda: [node.process.send(signal.SIGKILL) for node in self.nodes.values()])
-            self.wait_ready()
-            self.map = self.folder / "map.json"
-            self.map.write_text(self.command("shardmap", "get"))
-            self._stack = stack.pop_all()
+        super().__enter__()
+        self.map.write_text(self.command("shardmap", "get"))
         return self
-
-    def start(self, node: str) -> None:
-        port = self.ports.setdefault(node, free_port())
-        options = {"registry": self._registry, "node": node, "listen": f"127.0.0.1:{port}"}
-        process = self._stack.enter_context(Process(shardkv(), "server", *flags(options)))
-        self.nodes[node] = Server(process, "kv", port, [], {"shards": self._shards, "view": 0})
-
-    def command(self, *words: object) -> str:
-        return call(shardkv(), *words, "--nodes", ",".join(f"127.0.0.1:{self.ports[node]}" for node in self.nodes))
-
-    def wait_ready(self) -> None:
-        self.command("status", "--wait-ready", 120)
 
     def lists(self) -> dict[str, list[str]]:
         return json.loads(self.command("shardmap", "get"))["shards"]
@@ -131,7 +111,7 @@ def death(report: Report, options: Namespace) -> None:
         before = cluster.lists()
         with Stress(cluster, **load) as stress:
             time.sleep(2)
-            cluster.nodes.pop("n1").process.send(signal.SIGKILL)
+            cluster.kill("n1")
             began = time.monotonic()
             cluster.wait_until("whole", lambda shards: all_whole(shards, "n1"))
             seconds = time.monotonic() - began

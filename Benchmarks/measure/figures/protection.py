@@ -15,8 +15,8 @@ from functools import partial
 from statistics import median
 
 from cluster import Cluster, all_on
+from harness import free_port
 from obstacles import beside, proxy, throttle
-from processes import free_port
 from programs import shardkv
 from report import Report
 from servers import Server

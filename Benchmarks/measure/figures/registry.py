@@ -8,7 +8,6 @@ seconds: the median of all rounds, and the longest. Servers, etcd and load share
 
 from __future__ import annotations
 
-import signal
 import statistics
 import tempfile
 import time
@@ -19,8 +18,7 @@ from functools import partial
 
 from cluster import Cluster, in_a_ring
 from etcd import etcd
-from machines import Machines
-from processes import eventually
+from harness import Network, eventually
 from programs import shardkv
 from report import Report
 from stress import Stress
@@ -55,22 +53,22 @@ FAILURES = {
 }
 
 
-def fail(failure: Failure, node: str, cluster: Cluster, machines: Machines) -> float | None:
+def fail(failure: Failure, node: str, cluster: Cluster, network: Network) -> float | None:
     """Causes a failure and repairs it. Returns the seconds until etcd had a new leader, if it elected one meanwhile."""
-    leader = eventually("etcd has a leader", partial(machines.etcd_leader, machines.etcd_hosts))
-    dead = failure.members(machines.etcd_hosts, leader) + [node] * (failure.node == "machine")
-    survivors, election = [member for member in machines.etcd_hosts if member not in dead], None
+    leader = eventually("etcd has a leader", cluster.etcd.leader)
+    dead = failure.members(cluster.etcd.names, leader) + [node] * (failure.node == "machine")
+    survivors, election = [member for member in cluster.etcd.names if member not in dead], None
     began = time.monotonic()
     for name in dead:
-        machines.connect(name, False)
+        network.connect(name, False)
     if failure.node == "process":
-        cluster.nodes.pop(node).process.send(signal.SIGKILL)
+        cluster.kill(node)
     if leader in dead and survivors:
-        eventually("etcd has a new leader", partial(machines.etcd_leader, survivors))
+        eventually("etcd has a new leader", partial(cluster.etcd.leader, survivors))
         election = time.monotonic() - began
     time.sleep(max(0, began + FAULT_SECONDS - time.monotonic()))
     for name in dead:
-        machines.connect(name, True)
+        network.connect(name, True)
     if failure.node == "process":
         cluster.start(node)
     return election
@@ -90,18 +88,16 @@ def times(seconds: list[float]) -> str:
 
 def failover(name: str, report: Report, options: Namespace) -> None:
     loads, elections = [], []
-    with Machines(etcd_members=3) as machines, Cluster(NODES, in_a_ring(NODES, 20, 3), machines=machines) as cluster:
+    with Network() as network, Cluster(NODES, in_a_ring(NODES, 20, 3), network=network, etcd_members=3) as cluster:
         for number in range(options.rounds):
             with Stress(cluster, **LOAD) as stress:
                 time.sleep(1)
-                elections.append(fail(FAILURES[name], f"n{number % NODES + 1}", cluster, machines))
+                elections.append(fail(FAILURES[name], f"n{number % NODES + 1}", cluster, network))
                 # The node learns a moment later that it was dropped.
                 time.sleep(2)
                 cluster.wait_ready()
                 stress.end()
             loads.append(stress)
-        for process in cluster.processes:
-            process.send(signal.SIGKILL)
     cells = {"what dies": name, "etcd's own election": times([seconds for seconds in elections if seconds])}
     cells |= {f"longest {kind.title()}": times([longest(load, kind) for load in loads]) for kind in ("set", "get")}
     calls = sum(load.summary["total_requests"] for load in loads)
@@ -110,16 +106,14 @@ def failover(name: str, report: Report, options: Namespace) -> None:
 
 def idle(report: Report, options: Namespace) -> None:
     nodes, seconds = 3, 6 if options.quick else 30
-    with Machines() as machines, Cluster(nodes, in_a_ring(nodes, 1600, 3), machines=machines) as cluster:
+    with Network() as network, Cluster(nodes, in_a_ring(nodes, 1600, 3), network=network) as cluster:
         # Primaries move for a while after a start.
         revision = 0
-        while revision < (revision := machines.etcd_revision()):
+        while revision < (revision := cluster.etcd.revision()):
             time.sleep(5)
-        before = machines.sent_bytes("e1")
+        before = network.sent_bytes("e1")
         time.sleep(seconds)
-        rate = (machines.sent_bytes("e1") - before) / nodes / seconds
-        for process in cluster.processes:
-            process.send(signal.SIGKILL)
+        rate = (network.sent_bytes("e1") - before) / nodes / seconds
     report.row({"shards": "1,600", "bytes a second from etcd to an idle node, target 2,000": f"{rate:,.0f}"})
 
 
@@ -139,15 +133,13 @@ def many_nodes(report: Report, options: Namespace) -> None:
                     cells[f"cores of the idle {name}"] = f"{cores:.2f}"
                 with Stress(cluster, **LOAD | {"num_keys": 2000}) as stress:
                     time.sleep(2)
-                    cluster.nodes.pop("n1").process.send(signal.SIGKILL)
+                    cluster.kill("n1")
                     time.sleep(FAULT_SECONDS)
                     cluster.start("n1")
                     cluster.wait_ready()
                     stress.end()
                 cells["a kill: longest Set, s"] = f"{longest(stress, 'set'):.2f}"
                 cells["failed or in doubt, target 0"] = f"{failed(stress)} of {stress.summary['total_requests']:,}"
-                for process in cluster.processes:
-                    process.send(signal.SIGKILL)
         report.row(cells)
 
 

@@ -20,7 +20,8 @@ from functools import partial
 from chart import bars
 from cluster import Cluster, all_on, in_a_ring
 from etcd import etcd, transactions
-from processes import Process, cores_for, eventually, flags, free_port
+from harness import eventually, flags, free_port
+from processes import Process, cores_for
 from programs import MeasureError, messages, swift_client
 from report import Report
 from samples import Results, in_turns, middle, ratios, spread

@@ -8,7 +8,8 @@ from __future__ import annotations
 import json
 from argparse import Namespace
 
-from programs import ROOT, call, swift_program
+from harness import ROOT, call
+from programs import swift_program
 from report import Report
 
 PARTS = {f"keys-{count}": count for count in (10_000, 100_000, 1_000_000, 10_000_000)}

@@ -17,10 +17,12 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 from cluster import one_node
-from processes import Process, free_port
-from programs import ROOT, VERSIONS, MeasureError, call, install, python_package
+from harness import call, free_port, install, make_certificates
+from processes import Process
+from programs import VERSIONS, MeasureError, python_package
 from report import Report
 from samples import in_turns, middle, ratios, spread
 from servers import Server, serving
@@ -44,7 +46,7 @@ def certificate() -> Iterator[tuple[str, str]]:
     """Its file, and that of its key."""
     install("openssl:openssl")
     with tempfile.TemporaryDirectory(prefix="shardkv-measure.") as folder:
-        call(ROOT / "scripts/make-certificates.sh", folder, "n1@127.0.0.1")
+        make_certificates(Path(folder), "n1@127.0.0.1")
         yield f"{folder}/n1.pem", f"{folder}/n1.key"
 
 

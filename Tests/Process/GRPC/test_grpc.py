@@ -28,7 +28,7 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
 from grpc_status import rpc_status
 
 EXAMPLES = Path(__file__).parents[3] / "examples/grpc"
-STUBS = os.environ["PYTHONPATH"]
+STUBS = Path(kv.__file__).parent
 
 
 class ClusterTest(unittest.TestCase):
@@ -36,7 +36,7 @@ class ClusterTest(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls) -> None:
-        cls.cluster = Cluster([["n1", "n2"], ["n2", "n3"], ["n3"], ["n1", "n3"]])
+        cls.cluster = Cluster(3, [["n1", "n2"], ["n2", "n3"], ["n3"], ["n1", "n3"]])
         cls.addClassCleanup(cls.cluster.close)
         cls.channels = {
             node: grpc.insecure_channel(target, [("grpc.max_receive_message_length", -1)])
@@ -69,7 +69,7 @@ class StoreTests(ClusterTest):
 
     def test_shardkv_sees_the_same(self) -> None:
         self.stores["n2"].Set(kv.SetRequest(key=b"seen", value=b"by all"), timeout=10)
-        self.assertEqual(self.cluster.shardkv("get", "seen").strip(), "by all")
+        self.assertEqual(self.cluster.run("get", "seen").strip(), "by all")
 
     def test_conditions_and_versions(self) -> None:
         store = self.stores["n2"]
@@ -158,7 +158,7 @@ class ServiceTests(ClusterTest):
     def test_connections_show_in_the_metrics(self) -> None:
         def count() -> int:
             opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-            with opener.open(f"http://{self.cluster.admins['n1']}/metrics", timeout=20) as answer:
+            with opener.open(self.cluster.nodes["n1"].admin_url("/metrics"), timeout=20) as answer:
                 return int(re.findall(r"^shardkv_connections (\d+)$", answer.read().decode(), re.MULTILINE)[0])
 
         before = count()
@@ -176,7 +176,7 @@ class ServiceTests(ClusterTest):
         page = (EXAMPLES / "../../docs/grpc.md").read_text()
         for name in ("failover.py", "go/failover.go"):
             self.assertIn((EXAMPLES / name).read_text(), page, f"docs/grpc.md must show {name} as it is")
-        cpp = [STUBS + "/example", target]
+        cpp = [STUBS / "example", target]
         self.assertEqual(subprocess.run(cpp, check=True, capture_output=True).stdout, b"green\n")
 
     def test_gzip(self) -> None:
@@ -215,9 +215,9 @@ class FailureTests(ClusterTest):
         keys = [b"kept %d" % number for number in range(30)]
         for key in keys:
             self.stores["n1"].Set(kv.SetRequest(key=key, value=key), timeout=10)
-        self.cluster.servers["n1"].send_signal(signal.SIGTERM)
+        self.cluster.send(signal.SIGTERM, "n1")
         self.assertEqual(next(states).status, health_pb2.HealthCheckResponse.NOT_SERVING)
-        self.assertEqual(self.cluster.servers["n1"].wait(60), 0)
+        self.assertEqual(self.cluster.nodes["n1"].process.finish(60), 0)
         for key in keys:
             self.assertEqual(self.stores["n2"].Get(kv.GetRequest(key=key), timeout=10).value, key)
             self.stores["n2"].Set(kv.SetRequest(key=key, value=b"new"), timeout=10)
@@ -225,22 +225,22 @@ class FailureTests(ClusterTest):
 
 class RestartTests(unittest.TestCase):
     def test_calls_under_way_are_answered_before_a_node_ends(self) -> None:
-        cluster = Cluster([["n1"]], idle=("n2",))
+        cluster = Cluster(2, [["n1"]])
         self.addCleanup(cluster.close)
         channel = grpc.insecure_channel(cluster.targets["n2"])
         self.addCleanup(channel.close)
         store = kv_pb2_grpc.KvStub(channel)
         store.Set(kv.SetRequest(key=b"first"), timeout=10)
-        cluster.servers["n1"].send_signal(signal.SIGSTOP)
+        cluster.send(signal.SIGSTOP, "n1")
         calls = [store.Set.future(kv.SetRequest(key=b"key %d" % number), timeout=20) for number in range(10)]
         # n2 has the calls when it answers a later one.
         health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=10)
-        cluster.servers["n2"].send_signal(signal.SIGTERM)
+        cluster.send(signal.SIGTERM, "n2")
         # Longer than a node waits for clients to which it owes nothing.
         time.sleep(1.5)
-        cluster.servers["n1"].send_signal(signal.SIGCONT)
+        cluster.send(signal.SIGCONT, "n1")
         self.assertEqual([call.exception() for call in calls], [None] * 10)
-        self.assertEqual(cluster.servers["n2"].wait(60), 0)
+        self.assertEqual(cluster.nodes["n2"].process.finish(60), 0)
 
 
 class KilledTests(ClusterTest):
@@ -250,7 +250,7 @@ class KilledTests(ClusterTest):
             self.stores["n2"].Set(kv.SetRequest(key=key, value=key), timeout=10)
         shard_contents = kv.GetShardContentsRequest(shard=3, max_page_bytes=1 << 20)
         alone = {record.key for record in self.stores["n1"].GetShardContents(shard_contents, timeout=10).values}
-        self.cluster.servers["n3"].kill()
+        self.cluster.kill("n3")
         for key in set(keys) - alone:
             self.assertEqual(self.stores["n1"].Get(kv.GetRequest(key=key), timeout=30).value, key)
             self.stores["n1"].Set(kv.SetRequest(key=key, value=b"new"), timeout=30)

@@ -7,7 +7,7 @@ import unittest
 import grpc
 import kv_pb2 as kv
 import kv_pb2_grpc
-from cluster import SecureCluster
+from cluster import Cluster
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
     ProtoReflectionDescriptorDatabase,
@@ -22,14 +22,14 @@ class SecurityTests(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls) -> None:
-        cls.cluster = SecureCluster([["n1"], ["n2"]])
+        cls.cluster = Cluster(2, [["n1"], ["n2"]], secure=True)
         cls.addClassCleanup(cls.cluster.close)
-        cls.authority = (cls.cluster.certificates / "ca.pem").read_bytes()
+        cls.authority = cls.cluster.credentials.authority.read_bytes()
 
     def channel(self, token: str | None = None, certificate: str | None = None) -> grpc.Channel:
         files = {}
         if certificate:
-            path = self.cluster.certificates / certificate
+            path = self.cluster.credentials.folder / certificate
             files = {
                 "private_key": path.with_suffix(".key").read_bytes(),
                 "certificate_chain": path.with_suffix(".pem").read_bytes(),
@@ -52,7 +52,10 @@ class SecurityTests(unittest.TestCase):
         self.assertIn(reason, caught.exception.details())
 
     def test_tokens_allow_what_they_say(self) -> None:
-        writer, reader = self.store(self.cluster.tokens["write"]), self.store(self.cluster.tokens["read"])
+        writer, reader = (
+            self.store(self.cluster.credentials.tokens["write"]),
+            self.store(self.cluster.credentials.tokens["read"]),
+        )
         missing, wrong = self.store(), self.store("shardkv_" + 64 * "0")
         for number in range(10):
             # Of both nodes.
@@ -70,13 +73,15 @@ class SecurityTests(unittest.TestCase):
         for shard in (1, 2):
             contents = kv.GetShardContentsRequest(shard=shard)
             self.assertTrue(reader.GetShardContents(contents, timeout=10).values)
-            operator = self.store(self.cluster.tokens["administer"])
+            operator = self.store(self.cluster.credentials.tokens["administer"])
             self.assert_refused(DENIED, "needs the permission read", operator.GetShardContents, contents)
         self.assert_refused(UNKNOWN_CALLER, "needs a token", missing.GetStatus, kv.GetStatusRequest())
 
     def test_each_call_of_a_connection_has_its_own_token(self) -> None:
         store, get = self.store(), kv.GetRequest(key=b"k")
-        bearer = {name: [("authorization", "Bearer " + token)] for name, token in self.cluster.tokens.items()}
+        bearer = {
+            name: [("authorization", "Bearer " + token)] for name, token in self.cluster.credentials.tokens.items()
+        }
         recover = kv.RecoverRequest(shard=1, without="n2")
         store.Recover(recover, timeout=10, metadata=bearer["administer"])
         store.Get(get, timeout=10, metadata=bearer["read"])
@@ -96,7 +101,7 @@ class SecurityTests(unittest.TestCase):
 
     def test_without_tls_only_health_is_told(self) -> None:
         with grpc.insecure_channel(self.cluster.targets["n1"]) as channel:
-            bearer = [("authorization", "Bearer " + self.cluster.tokens["read"])]
+            bearer = [("authorization", "Bearer " + self.cluster.credentials.tokens["read"])]
             with self.assertRaises(grpc.RpcError) as caught:
                 kv_pb2_grpc.KvStub(channel).Get(kv.GetRequest(key=b"k"), timeout=10, metadata=bearer)
             self.assertIn("the server speaks TLS at this port", caught.exception.details())

@@ -9,7 +9,7 @@ from itertools import cycle
 import grpc
 import kv_pb2 as kv
 import kv_pb2_grpc
-from cluster import Cluster, SecureCluster
+from cluster import Cluster
 
 
 class WaitingTests(unittest.TestCase):
@@ -17,7 +17,7 @@ class WaitingTests(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls) -> None:
-        cluster = Cluster([["n1"], ["n2"], ["n1", "n2"], ["n2", "n1"]], idle=("n3",))
+        cluster = Cluster(3, [["n1"], ["n2"], ["n1", "n2"], ["n2", "n1"]])
         cls.addClassCleanup(cluster.close)
         cls.stores = {}
         for node, target in cluster.targets.items():
@@ -112,18 +112,18 @@ class WaitingTests(unittest.TestCase):
 
 class RevokedTokenTests(unittest.TestCase):
     def test_a_revoked_token_ends_a_watch(self) -> None:
-        cluster = SecureCluster([["n1"]])
+        cluster = Cluster(1, [["n1"]], secure=True)
         self.addCleanup(cluster.close)
         credentials = grpc.composite_channel_credentials(
-            grpc.ssl_channel_credentials((cluster.certificates / "ca.pem").read_bytes()),
-            grpc.access_token_call_credentials(cluster.tokens["read"]),
+            grpc.ssl_channel_credentials(cluster.credentials.authority.read_bytes()),
+            grpc.access_token_call_credentials(cluster.credentials.tokens["read"]),
         )
         with grpc.secure_channel(cluster.targets["n1"], credentials) as channel:
             store = kv_pb2_grpc.KvStub(channel)
             request = kv.WatchRequest(key=b"key")
             request.cursor = store.Watch(request, timeout=60).cursor
             waiting = store.Watch.future(request)
-            cluster.revoke("read")
+            cluster.credentials.revoke("read")
             with self.assertRaises(grpc.RpcError) as caught:
                 # Without the revocation it would wait for 20 s.
                 self.assertEqual(list(waiting.result(timeout=15).changes), [])

@@ -12,13 +12,12 @@ import re
 import signal
 import subprocess
 import time
-import urllib.request
 from pathlib import Path
 
-from hosts import OWN_ADDRESS, ROOT, Network, eventually, run, save_page
+from harness import ROOT, Etcd, Network, Process, call, etcd_program, eventually, fetch, make_certificates
+from pages import save_page
 
 CHART = ROOT / "packaging/helm/shardkv"
-ETCD = ROOT / ".build/tools/usr/bin/etcd"
 USER = 65532
 passed = []
 
@@ -28,30 +27,34 @@ def report(part, what):
     print(f"{part}: {what}", flush=True)
 
 
-def fetch(url):
-    return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=10).read().decode()
+def run(*words):
+    return call(*words, timeout=300)
 
 
 class Engine:
     def __init__(self, network, archive):
-        self.network = network
-        self.hosts = network.folder / "hosts"
+        self.network, self.folder = network, network.folder_or_temporary(None)
+        self.folder.chmod(0o755)
+        self.hosts = self.folder / "hosts"
         self.hosts.write_text("127.0.0.1 localhost\n")
         run("mount", "--bind", self.hosts, "/etc/hosts")
-        layout, self.bundle = network.folder / "layout", network.folder / "bundle"
+        layout, self.bundle = self.folder / "layout", self.folder / "bundle"
         layout.mkdir()
         run("tar", "-C", layout, "-xf", archive)
         self.image = json.loads((layout / "manifest.json").read_text())[0]["RepoTags"][0]
         run("umoci", "unpack", "--image", f"{layout}:{self.image.split(':')[1]}", self.bundle)
-        self.runc = ["runc", "--root", network.folder / "runc"]
+        self.runc = ["runc", "--root", self.folder / "runc"]
         self.launches, self.processes = {}, {}
 
     def add_host(self, name, *aliases):
         with self.hosts.open("a") as file:
             print(self.network.add_host(name), *aliases, name, file=file)
 
+    def launch(self, name, *words, host=None):
+        return self.network.enter_context(Process(*self.network.on(host), *words, log=self.folder / f"{name}.log"))
+
     def volume(self, name):
-        path = self.network.folder / f"volume-{name}"
+        path = self.folder / f"volume-{name}"
         path.mkdir(exist_ok=True)
         os.chown(path, USER, USER)
         return path
@@ -60,7 +63,7 @@ class Engine:
         """Starts a container at the host of its name. `mounts` are the sources by their targets."""
         if "etcd" in image:
             options = [word.replace("=/data", f"={mounts['/data']}") for word in arguments[1:]]
-            self.launches[name] = lambda: self.network.start(name, ETCD, *options, host=name)
+            self.launches[name] = lambda: self.launch(name, etcd_program(), *options, host=name)
             return self.start(name)
         assert image == self.image, f"{name} names {image}, and the image is {self.image}"
         config = json.loads((self.bundle / "config.json").read_text())
@@ -73,12 +76,12 @@ class Engine:
             {"destination": target, "type": "bind", "source": str(source), "options": ["bind"]}
             for target, source in {**mounts, "/etc/hosts": self.hosts}.items()
         ]
-        next(space for space in linux["namespaces"] if space["type"] == "network")["path"] = f"/run/netns/{name}"
+        next(space for space in linux["namespaces"] if space["type"] == "network")["path"] = self.network.namespace(name)
         linux["resources"] = {"memory": {"limit": memory}} if memory else {}
-        bundle = self.network.folder / f"bundle-{name}"
+        bundle = self.folder / f"bundle-{name}"
         bundle.mkdir()
         (bundle / "config.json").write_text(json.dumps(config))
-        self.launches[name] = lambda: self.network.start(name, *self.runc, "run", "--bundle", bundle, self._id(name))
+        self.launches[name] = lambda: self.launch(name, *self.runc, "run", "--bundle", bundle, self._id(name))
         self.start(name)
 
     def start(self, name):
@@ -89,23 +92,24 @@ class Engine:
         """Waits for a job, and starts it again after a failure."""
 
         def has_succeeded():
-            if self.processes[name].poll():
-                self.start(name)
-            return self.processes[name].poll() == 0
+            if self.processes[name].finish() == 0:
+                return True
+            self.start(name)
+            return False
 
-        eventually(f"{name} succeeds", has_succeeded)
+        eventually(f"{name} succeeds", has_succeeded, pause=0.5)
 
     def stop(self, *names, by="TERM"):
         """Returns the exit codes."""
         for name in names:
             run(*self.runc, "kill", self._id(name), by)
-        return [self.processes[name].wait(60) for name in names]
+        return [self.processes[name].finish(60) for name in names]
 
     def execute(self, name, *words):
         return run(*self.runc, "exec", self._id(name), "shardkv", *words).strip()
 
     def _id(self, name):
-        return f"{self.network.folder.name}-{name}"
+        return f"{self.folder.name}-{name}"
 
 
 def try_cluster(part, engine, nodes, client, memory, ready_path):
@@ -113,7 +117,7 @@ def try_cluster(part, engine, nodes, client, memory, ready_path):
         return engine.execute(nodes[0], *words, *client)
 
     def admin(node, path):
-        return fetch(f"http://{engine.network.addresses[node]}:9100{path}")
+        return fetch(f"http://{engine.network.addresses[node]}:9100{path}", timeout=10).decode()
 
     def wait_ready():
         for node in nodes:
@@ -172,16 +176,17 @@ def try_compose(engine):
     try_cluster("Compose", engine, ["n1", "n2", "n3"], ["--nodes=n1:9000"], int(services["n1"]["mem_limit"]), "/readyz")
 
 
-def start_kubernetes(network):
+def start_kubernetes(engine):
     """An API server and the controllers that make pods."""
-    folder = network.folder
+    folder, network = engine.folder, engine.network
+    etcd = network.enter_context(Etcd(1, folder=folder, network=network))
     run("openssl", "genrsa", "-out", folder / "accounts.key")
     (folder / "users").write_text("secret,admin,admin,system:masters\n")
-    network.start(
+    engine.launch(
         "kube-apiserver",
         "kube-apiserver",
-        f"--etcd-servers=http://{network.start_etcd('kubernetes')}",
-        f"--advertise-address={OWN_ADDRESS}",
+        f"--etcd-servers=http://{etcd.addresses['e1']}",
+        f"--advertise-address={network.OWN_ADDRESS}",
         f"--cert-dir={folder / 'kubernetes-certificates'}",
         f"--token-auth-file={folder / 'users'}",
         f"--service-account-key-file={folder / 'accounts.key'}",
@@ -197,9 +202,9 @@ def start_kubernetes(network):
         "use-context test",
     ):
         run("kubectl", "config", *words.split())
-    eventually("the API server", lambda: run("kubectl", "get", "--raw=/readyz"), seconds=300)
+    eventually("the API server", lambda: run("kubectl", "get", "--raw=/readyz"), seconds=300, pause=0.5)
     options = ["--controllers=statefulset,job,serviceaccount", "--leader-elect=false", "--secure-port=0"]
-    network.start("kube-controller-manager", "kube-controller-manager", f"--kubeconfig={folder}/kubeconfig", *options)
+    engine.launch("kube-controller-manager", "kube-controller-manager", f"--kubeconfig={folder}/kubeconfig", *options)
     run("kubectl", "create", "namespace", "store")
     run("kubectl", "label", "namespace", "store", "pod-security.kubernetes.io/enforce=restricted")
 
@@ -226,11 +231,11 @@ def run_pod(engine, pod):
 
 
 def try_chart(engine):
-    folder = engine.network.folder
-    start_kubernetes(engine.network)
+    folder = engine.folder
+    start_kubernetes(engine)
     nodes = [f"kv-{number}" for number in range(3)]
     certificates = folder / "certificates"
-    run(ROOT / "scripts/make-certificates.sh", certificates, *(f"{n}@{n}.kv.store.svc.cluster.local" for n in nodes))
+    make_certificates(certificates, *(f"{n}@{n}.kv.store.svc.cluster.local" for n in nodes))
     program = engine.bundle / "rootfs/opt/shardkv/lib/shardkv/shardkv"
     token = run(program, "token", "admin", "--allow=read,write,administer", f"--file={certificates}/tokens").strip()
     files = ["ca.pem", "tokens", *(f"{node}.{kind}" for node in nodes for kind in ("pem", "key"))]
@@ -243,7 +248,7 @@ def try_chart(engine):
         pods = json.loads(run("kubectl", "get", "pods", "-o=json"))["items"]
         return len(pods) == 7 and {pod["metadata"]["name"]: pod for pod in pods}
 
-    pods = eventually("the controllers make seven pods", all_pods)
+    pods = eventually("the controllers make seven pods", all_pods, pause=0.5)
     version = json.loads(run("kubectl", "get", "--raw=/version"))["gitVersion"]
     report("Helm", f"Kubernetes {version} installs the chart with TLS, and admits its seven pods as `restricted`")
     for name, pod in pods.items():
@@ -265,6 +270,8 @@ def main():
     parser.add_argument("image", type=Path)
     parser.add_argument("--save", action="store_true")
     arguments = parser.parse_args()
+    if os.environ.get("SHARDKV_OWN_NETWORK") != "1":
+        raise SystemExit("run scripts/test-containers.sh: this program needs private mounts, to replace /etc/hosts")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     began = time.monotonic()
     with Network() as network:

@@ -1,8 +1,6 @@
 """The channel set-ups of docs/grpc.md through the faults of each node. scripts/test-grpc-faults.sh runs it."""
 
 import argparse
-import json
-import os
 import re
 import shutil
 import signal
@@ -12,9 +10,9 @@ import threading
 import time
 from pathlib import Path
 
-from hosts import OWN_ADDRESS, ROOT, Network, eventually, run, save_page
+from harness import ROOT, Cluster, Network, Process, call, eventually, in_a_ring
+from pages import save_page
 
-PROGRAM = os.environ["SHARDKV_BINARY"]
 NODES = ["n1", "n2", "n3"]
 FAULTS = ["is killed", "hangs", "is cut off from all", "is cut off from the other nodes and etcd"]
 FAULT_SECONDS = 8
@@ -28,32 +26,31 @@ def build(folder):
     python, go = (re.search(f"```{name}\n(.*?)```", page, re.DOTALL)[1] for name in ("python", "go"))
     (folder / "failover.py").write_text(python)
     protoc = ["-I", ROOT / "proto", "kv.proto"]
-    run(sys.executable, "-m", "grpc_tools.protoc", f"--python_out={folder}", f"--grpc_python_out={folder}", *protoc)
+    call(sys.executable, "-m", "grpc_tools.protoc", f"--python_out={folder}", f"--grpc_python_out={folder}", *protoc)
     sources = folder / "src"
     sources.mkdir()
-    run("protoc", f"--go_out={sources}", f"--go-grpc_out={sources}", *protoc)
+    call("protoc", f"--go_out={sources}", f"--go-grpc_out={sources}", *protoc)
     environment = {"GO111MODULE": "off", "GOPATH": f"{folder}:/usr/share/gocode", "CGO_ENABLED": "0"}
     for name, main in (("load", HERE / "load.go"), ("example", ROOT / "examples/grpc/go/main.go")):
         (sources / name).mkdir()
         (sources / name / "failover.go").write_text(go)
         shutil.copy(main, sources / name)
-        run("go", "build", "-o", folder / name, name, env=os.environ | environment)
+        call("go", "build", "-o", folder / name, name, environment=environment)
     return {"Python": [sys.executable, shutil.copy(HERE / "load.py", folder)], "Go": [folder / "load"]}, folder / "example"
 
 
 class Load:
     """A running load. It is the only writer of its counters, so each answer must be one above the last."""
 
-    def __init__(self, network, name, command):
-        self.process = network.start(name, *command, stdout=subprocess.PIPE, text=True)
-        self.log = network.folder / f"{name}.log"
+    def __init__(self, process):
+        self.process = process
         self.lock = threading.Lock()
         self.counters, self.times, self.wrong = {}, {}, []
         self.gap = 0
         threading.Thread(target=self._read, daemon=True).start()
 
     def _read(self):
-        for line in self.process.stdout:
+        for line in self.process.pipe:
             (key, counter), now = line.split(), time.monotonic()
             with self.lock:
                 if int(counter) != self.counters.get(key, 0) + 1:
@@ -66,7 +63,7 @@ class Load:
         began = time.monotonic()
 
         def has_moved():
-            assert self.process.poll() is None, f"a call failed: {self.log.read_text()}"
+            assert self.process.is_running, f"a call failed: {self.process.errors}"
             with self.lock:
                 return len(self.times) == 6 and min(self.times.values()) > began
 
@@ -77,38 +74,21 @@ class Load:
         return gap
 
 
-class Cluster:
-    def __init__(self, network):
-        self.network = network
-        self.registry = "etcd://" + network.start_etcd("etcd")
-        self.map = network.folder / "map.json"
-        nodes = {node: {"address": network.add_host(node), "port": 9000} for node in NODES}
-        shards = {str(shard + 1): NODES[shard % 3 :] + NODES[: shard % 3] for shard in range(6)}
-        self.map.write_text(json.dumps({"numShards": 6, "nodes": nodes, "shards": shards}))
-        self.targets = [f"{network.addresses[node]}:9101" for node in NODES]
-        self.servers = {node: self.start(node) for node in NODES}
-        self.wait_ready()
-
-    def start(self, node):
-        options = [f"--shardmap={self.map}", f"--node={node}", f"--registry={self.registry}", "--insecure"]
-        return self.network.start(node, PROGRAM, "server", *options, "--grpc-listen=0.0.0.0:9101", host=node)
-
-    def wait_ready(self):
-        run(PROGRAM, "status", "--shardmap", self.map, "--wait-ready", "120")
-
-    def suffer(self, fault, node):
-        others = [address for name, address in self.network.addresses.items() if name != node]
-        if fault in FAULTS[:2]:
-            self.servers[node].send_signal(signal.SIGKILL if fault == "is killed" else signal.SIGSTOP)
-        else:
-            self.network.cut(node, others + [OWN_ADDRESS] * (fault == "is cut off from all"))
-        time.sleep(FAULT_SECONDS)
-        if fault == "is killed":
-            self.servers[node] = self.start(node)
-        self.servers[node].send_signal(signal.SIGCONT)
-        self.network.mend(node)
-        time.sleep(2)
-        self.wait_ready()
+def suffer(cluster, network, fault, node):
+    others = [address for name, address in network.addresses.items() if name != node]
+    if fault == "is killed":
+        cluster.kill(node)
+    elif fault == "hangs":
+        cluster.send(signal.SIGSTOP, node)
+    else:
+        network.cut(node, others + [network.OWN_ADDRESS] * (fault == "is cut off from all"))
+    time.sleep(FAULT_SECONDS)
+    if fault == "is killed":
+        cluster.start(node)
+    cluster.send(signal.SIGCONT, node)
+    network.mend(node)
+    time.sleep(2)
+    cluster.wait_ready()
 
 
 def try_example(example, targets):
@@ -124,17 +104,18 @@ def main():
     parser.add_argument("--save", action="store_true")
     arguments = parser.parse_args()
     rows = []
-    with Network() as network:
-        commands, example = build(network.folder)
-        cluster = Cluster(network)
-        try_example(example, cluster.targets)
-        loads = [Load(network, name, command + cluster.targets) for name, command in commands.items()]
+    bare = {"shard_map": in_a_ring(3, shards=6), "etcd_members": 1, "disks": False, "secure": False, "admin": False}
+    with Network() as network, Cluster(**bare, grpc=True, network=network) as cluster:
+        commands, example = build(cluster.folder)
+        targets = [node.options["grpc_listen"] for node in cluster.nodes.values()]
+        try_example(example, targets)
+        loads = [Load(cluster.enter_context(Process(*each, *targets, pipe=True))) for each in commands.values()]
         for load in loads:
             load.take()
         # A load stays with one node until that fails. So it meets at least one of the three faults of a kind.
         for fault in FAULTS:
             for node in NODES:
-                cluster.suffer(fault, node)
+                suffer(cluster, network, fault, node)
                 rows.append([f"{node} {fault}", *(f"{load.take():.1f}" for load in loads)])
                 print(*rows[-1], sep="\t", flush=True)
         counts = [sum(load.counters.values()) for load in loads]

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 from fakes import FakeCluster
+from harness import Cluster
 from hypothesis import HealthCheck, settings
-from servers import RealCluster, three_servers
+from servers import small_cluster
 
 # How long an example takes is the machine's affair, and each run tries the same examples.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
@@ -21,16 +22,16 @@ def cluster(tmp_path: Path) -> FakeCluster:
 
 
 @pytest.fixture
-def real(tmp_path: Path) -> Iterator[RealCluster]:
+def real(tmp_path: Path) -> Iterator[Cluster]:
     """Three servers that the test may kill."""
-    with three_servers(tmp_path) as cluster:
+    with small_cluster(tmp_path) as cluster:
         yield cluster
 
 
 @pytest.fixture(scope="module")
-def healthy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
+def healthy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Three servers that the tests of a file share, each with keys of its own."""
-    with three_servers(tmp_path_factory.mktemp("healthy")) as cluster:
+    with small_cluster(tmp_path_factory.mktemp("healthy")) as cluster:
         yield cluster
 
 

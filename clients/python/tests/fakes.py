@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from google.protobuf.message import Message
-from servers import reserved_port
+from harness import reserved_port
 
 from shardkv import AsyncClient, Options, Reason, StatusCode, kv_pb2
 from shardkv.connection import Waiter

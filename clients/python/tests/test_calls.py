@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +10,7 @@ from datetime import timedelta
 
 import pytest
 from fakes import patient
-from servers import RealCluster
+from harness import Cluster
 
 from shardkv import AsyncClient, Client, Do, Entry, If, LimitError, LockTimeoutError, ShardKVError, StatusCode
 
@@ -17,7 +18,7 @@ PATIENT = patient(attempt_timeout=5, retry_floor=1000)
 
 
 @pytest.fixture
-def client(healthy: RealCluster) -> Iterator[Client]:
+def client(healthy: Cluster) -> Iterator[Client]:
     with Client(healthy.url, options=PATIENT) as client:
         yield client
 
@@ -109,7 +110,7 @@ def test_transactions(client: Client) -> None:
     assert caught.value.code is StatusCode.INVALID_ARGUMENT and not list(client.scan("untagged:"))
 
 
-async def test_scan(client: Client, healthy: RealCluster) -> None:
+async def test_scan(client: Client, healthy: Cluster) -> None:
     values = {f"scanned:{number}".encode(): bytes(number * 100) for number in range(200)}
     client.set_many(values, ttl=600)
     assert {item.key: item.value for item in client.scan("scanned:") if item.ttl and item.version} == values
@@ -154,7 +155,7 @@ def test_a_lock_has_one_holder_at_a_time_and_growing_tokens(client: Client) -> N
     assert not client.exists("lock")
 
 
-def test_scan_watch_lock_and_counter_go_on_when_a_node_hangs(real: RealCluster) -> None:
+def test_scan_watch_lock_and_counter_go_on_when_a_node_hangs(real: Cluster) -> None:
     with Client(real.url, options=patient(attempt_timeout=0.25, retry_floor=1000)) as client:
         values = {f"key:{number}".encode(): bytes(10_000) for number in range(200)}
         client.set_many(values)
@@ -169,7 +170,7 @@ def test_scan_watch_lock_and_counter_go_on_when_a_node_hangs(real: RealCluster) 
 
             client.set_many({f"lock:{number}": "another owner" for number in range(4)})
             waiters = [pool.submit(take, number) for number in range(4)]
-            real.hang("n1")
+            real.send(signal.SIGSTOP, "n1")
             assert client.delete_many(f"lock:{number}" for number in range(4)) == 4
             assert [waiter.result() for waiter in waiters] == [None] * 4
             assert [change.result().value for change in changes] == [b"1"] * 4

@@ -14,7 +14,8 @@ from pathlib import Path
 
 import pytest
 from fakes import patient
-from servers import BINARY, RealCluster, reserved_port
+from harness import Cluster, reserved_port
+from servers import BINARY
 
 from shardkv import Client, Do, If, ShardKVError
 
@@ -60,7 +61,7 @@ class Terminal:
         self._shell.communicate()
 
 
-def play(session: str, real: RealCluster, folder: Path) -> None:
+def play(session: str, real: Cluster, folder: Path) -> None:
     """The node that is first in the URL dies in the middle."""
     terminal = Terminal(folder, real.url)
     with reserved_port() as web:
@@ -76,13 +77,13 @@ def play(session: str, real: RealCluster, folder: Path) -> None:
 
 
 @pytest.mark.parametrize("title", SECTIONS)
-def test_the_commands_print_what_the_page_says(title: str, real: RealCluster, tmp_path: Path) -> None:
+def test_the_commands_print_what_the_page_says(title: str, real: Cluster, tmp_path: Path) -> None:
     (session,) = blocks("console", SECTIONS[title])
     play(session, real, tmp_path)
 
 
 @pytest.mark.parametrize("title", [title for title, section in SECTIONS.items() if "swift run" in section])
-def test_the_swift_program_prints_the_same(title: str, real: RealCluster, tmp_path: Path) -> None:
+def test_the_swift_program_prints_the_same(title: str, real: Cluster, tmp_path: Path) -> None:
     (session,), (name,) = blocks("console", SECTIONS[title]), re.findall(r"`swift run (\S+)`", SECTIONS[title])
     if not Path(str(BINARY)).with_name(name).exists():
         pytest.skip(f"{name} is not built beside SHARDKV_BINARY")
@@ -96,7 +97,7 @@ def test_the_code_of_the_page_is_that_of_the_programs() -> None:
         assert code in (ROOT / "examples" / name).read_text(encoding="utf-8")
 
 
-def test_the_calls_of_the_table_run(healthy: RealCluster) -> None:
+def test_the_calls_of_the_table_run(healthy: Cluster) -> None:
     calls = re.findall(r"`([^`]*\bclient\.[^`]*)`", PAGE.partition("## Coming from Redis")[2])
     assert len(calls) > 20
     with Client(healthy.url, options=patient()) as client:
@@ -107,7 +108,7 @@ def test_the_calls_of_the_table_run(healthy: RealCluster) -> None:
                 assert "durability" in call and "disk" in error.message, call
 
 
-def test_no_session_returns_after_log_out_everywhere(healthy: RealCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_session_returns_after_log_out_everywhere(healthy: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SHARDKV_URL", healthy.url)
     program = runpy.run_path(str(ROOT / "examples" / "sessions.py"))
     log_in, user_of = program["log_in"], program["user_of"]
@@ -123,7 +124,7 @@ def test_no_session_returns_after_log_out_everywhere(healthy: RealCluster, monke
             client.delete("generation:eve")  # As when its shard restarts empty.
 
 
-def test_many_callers_get_exactly_their_limit_and_their_balance_while_a_node_dies(real: RealCluster) -> None:
+def test_many_callers_get_exactly_their_limit_and_their_balance_while_a_node_dies(real: Cluster) -> None:
     admit = runpy.run_path(str(ROOT / "examples" / "rate_limiter.py"))["admit"]
     deposit = runpy.run_path(str(ROOT / "examples" / "idempotency.py"))["deposit"]
 

@@ -10,7 +10,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from servers import BINARY, reserved_port
+from harness import reserved_port
+from servers import BINARY
 from test_examples import ROOT, blocks
 
 README = (ROOT / "README.md").read_text(encoding="utf-8")

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from servers import reserved_port
+from harness import reserved_port
 
 pytestmark = pytest.mark.skipif(
     not os.environ.get("SHARDKV_BINARY"), reason="SHARDKV_BINARY does not name the server's program"

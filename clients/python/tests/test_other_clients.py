@@ -10,7 +10,8 @@ from typing import Protocol
 
 import pytest
 from fakes import patient
-from servers import BINARY, RealCluster
+from harness import Cluster
+from servers import BINARY, small_cluster
 from test_real_cluster import EVERY_BYTE
 
 from shardkv import Client
@@ -29,8 +30,8 @@ class Store(Protocol):
 
 
 class InPython:
-    def __init__(self, cluster: RealCluster) -> None:
-        self._path = cluster.path
+    def __init__(self, cluster: Cluster) -> None:
+        self._path = cluster.map
 
     def write(self, key: bytes, value: bytes) -> None:
         with Client(self._path, options=patient()) as client:
@@ -42,8 +43,8 @@ class InPython:
 
 
 class InSwift:
-    def __init__(self, cluster: RealCluster) -> None:
-        self._command = [str(BINARY), "shell", "--timeout", "60s", "--shardmap", str(cluster.path)]
+    def __init__(self, cluster: Cluster) -> None:
+        self._command = [str(BINARY), "shell", "--timeout", "60s", "--shardmap", str(cluster.map)]
 
     def write(self, key: bytes, value: bytes) -> None:
         assert self._reply(b"set %s %s\n" % (quoted(key), quoted(value))) == b"OK\n"
@@ -56,8 +57,8 @@ class InSwift:
 
 
 class InC:
-    def __init__(self, cluster: RealCluster, program: Path, folder: Path) -> None:
-        self._command = [str(program), "127.0.0.1", str(cluster.ports[0])]
+    def __init__(self, cluster: Cluster, program: Path, folder: Path) -> None:
+        self._command = [str(program), "127.0.0.1", str(cluster.nodes["n1"].port)]
         self._key = folder / "key"
 
     def write(self, key: bytes, value: bytes) -> None:
@@ -79,13 +80,8 @@ def stores(tmp_path: Path) -> Iterator[dict[str, Store]]:
     subprocess.run(
         ["make", "-C", C_CLIENT, "--silent", f"BUILD={build}", "CFLAGS=-O0", str(build / "bytes")], check=True
     )
-    cluster = RealCluster(tmp_path, 1)
-    cluster.write_map(*[cluster.names] * 4)
-    try:
-        cluster.start()
+    with small_cluster(tmp_path, nodes=1) as cluster:
         yield {"python": InPython(cluster), "swift": InSwift(cluster), "c": InC(cluster, build / "bytes", tmp_path)}
-    finally:
-        cluster.stop()
 
 
 def test_a_value_of_each_client_reads_back_through_each_other_one(stores: dict[str, Store]) -> None:

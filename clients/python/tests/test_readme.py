@@ -10,15 +10,15 @@ import sys
 from pathlib import Path
 
 from fakes import patient
+from harness import Cluster
 from programs import PRELUDE
-from servers import RealCluster
 
 from shardkv import Client
 
 README = Path(__file__).parents[1] / "README.md"
 
 
-def test_examples(healthy: RealCluster) -> None:
+def test_examples(healthy: Cluster) -> None:
     text = README.read_text(encoding="utf-8").replace("shardkv://127.0.0.1:9000", healthy.url)
     text = re.sub(r'(Client\("shardkv://[^"]*")\)', r"\1, options=PATIENT)", text)
     blocks = re.findall(r"^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE)

@@ -14,7 +14,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 from fakes import patient
-from servers import BINARY, RealCluster
+from harness import Cluster
+from servers import BINARY, shell
 
 from shardkv import AsyncClient, Client, Reason, ShardKVError, StatusCode
 
@@ -27,8 +28,8 @@ PYTHON = [sys.executable, "-m", "shardkv"]
 SWIFT = [str(BINARY)]
 
 
-def test_a_first_session(healthy: RealCluster) -> None:
-    with Client(healthy.path, options=PATIENT) as client:
+def test_a_first_session(healthy: Cluster) -> None:
+    with Client(healthy.map, options=PATIENT) as client:
         assert client.get("apple") is None
         client.set("apple", "red")
         assert client.get("apple") == b"red"
@@ -42,9 +43,9 @@ def test_a_first_session(healthy: RealCluster) -> None:
         assert client.get("apple") == b""
 
 
-def test_keys_and_values_of_every_byte_and_size(healthy: RealCluster) -> None:
+def test_keys_and_values_of_every_byte_and_size(healthy: Cluster) -> None:
     options = PATIENT
-    with Client(healthy.path, options=options) as client:
+    with Client(healthy.map, options=options) as client:
         keys = [bytes([value]) for value in range(256)] + [EVERY_BYTE, b"\0" * 65536]
         client.set_many({key: key[::-1] for key in keys})
         assert client.get_many(keys) == {key: key[::-1] for key in keys}
@@ -54,8 +55,8 @@ def test_keys_and_values_of_every_byte_and_size(healthy: RealCluster) -> None:
             assert client.get("sized") == value
 
 
-def test_a_value_expires_on_all_replicas(healthy: RealCluster) -> None:
-    with Client(healthy.path, options=PATIENT) as client:
+def test_a_value_expires_on_all_replicas(healthy: Cluster) -> None:
+    with Client(healthy.map, options=PATIENT) as client:
         client.set("brief", "x", ttl=0.2)
         client.set("lasting", "x", ttl=600)
         assert client.get("brief") in (b"x", None)
@@ -65,8 +66,8 @@ def test_a_value_expires_on_all_replicas(healthy: RealCluster) -> None:
         assert client.get("lasting") == b"x"
 
 
-def test_limits_are_the_servers(healthy: RealCluster) -> None:
-    with Client(healthy.path, options=PATIENT) as client:
+def test_limits_are_the_servers(healthy: Cluster) -> None:
+    with Client(healthy.map, options=PATIENT) as client:
         with pytest.raises(ShardKVError) as caught:
             client.set(bytes(65537), "x")
         assert caught.value.code is StatusCode.INVALID_ARGUMENT
@@ -78,9 +79,9 @@ def test_limits_are_the_servers(healthy: RealCluster) -> None:
         assert client.get("x") == b"y"
 
 
-def test_many_tasks_share_a_client(healthy: RealCluster) -> None:
+def test_many_tasks_share_a_client(healthy: Cluster) -> None:
     async def session() -> None:
-        async with AsyncClient(healthy.path, options=PATIENT) as client:
+        async with AsyncClient(healthy.map, options=PATIENT) as client:
 
             async def one(number: int) -> None:
                 for turn in range(10):
@@ -92,8 +93,8 @@ def test_many_tasks_share_a_client(healthy: RealCluster) -> None:
     asyncio.run(session())
 
 
-def test_reads_and_writes_survive_a_killed_node(real: RealCluster) -> None:
-    with Client(real.path, options=PATIENT) as client:
+def test_reads_and_writes_survive_a_killed_node(real: Cluster) -> None:
+    with Client(real.map, options=PATIENT) as client:
         keys = [f"key-{number}" for number in range(60)]
         client.set_many(dict.fromkeys(keys, "before"))
         real.kill("n1")
@@ -102,8 +103,8 @@ def test_reads_and_writes_survive_a_killed_node(real: RealCluster) -> None:
         assert client.get_many(keys) == {key.encode(): b"after" for key in keys}
 
 
-def test_replicated_sets_are_read_at_once_and_survive_a_killed_node(real: RealCluster) -> None:
-    with Client(real.path, options=dataclasses.replace(PATIENT, replicate=True)) as client:
+def test_replicated_sets_are_read_at_once_and_survive_a_killed_node(real: Cluster) -> None:
+    with Client(real.map, options=dataclasses.replace(PATIENT, replicate=True)) as client:
         for turn in range(120):
             if turn == 60:
                 real.kill("n1")
@@ -131,15 +132,15 @@ async def under_writes(client: AsyncClient) -> AsyncIterator[dict[str, int]]:
     await asyncio.gather(*tasks)
 
 
-def test_no_acknowledged_write_is_lost_while_shards_move(real: RealCluster) -> None:
+def test_no_acknowledged_write_is_lost_while_shards_move(real: Cluster) -> None:
     moves = [(["n2", "n3"], ["n1", "n3"]), (["n3", "n1"], ["n3", "n2"]), (["n1", "n2"], ["n1", "n2"])]
 
     async def session() -> None:
-        async with AsyncClient(real.path, options=PATIENT) as client:
+        async with AsyncClient(real.map, options=PATIENT) as client:
             async with under_writes(client) as written:
                 for move in moves:
                     await asyncio.sleep(0.3)
-                    real.write_map(*move, *move)
+                    real.write_map([*move, *move])
                     await asyncio.to_thread(real.wait_ready)
             for key, turn in written.items():
                 assert await client.get(key) == str(turn).encode()
@@ -147,34 +148,35 @@ def test_no_acknowledged_write_is_lost_while_shards_move(real: RealCluster) -> N
     asyncio.run(session())
 
 
-def test_no_acknowledged_write_is_lost_while_nodes_restart_empty_one_by_one(real: RealCluster) -> None:
+def test_no_acknowledged_write_is_lost_while_nodes_restart_empty_one_by_one(real: Cluster) -> None:
     async def session() -> None:
-        async with AsyncClient(real.path, options=PATIENT) as client:
+        async with AsyncClient(real.map, options=PATIENT) as client:
             async with under_writes(client) as written:
-                for name in real.names:
+                for name in real.nodes:
                     await asyncio.sleep(0.2)
                     real.kill(name)
                     await asyncio.sleep(0.2)
-                    await asyncio.to_thread(real.start, name)
+                    real.start(name)
+                    await asyncio.to_thread(real.wait_ready)
             for key, turn in written.items():
                 assert await client.get(key) == str(turn).encode()
 
     asyncio.run(session())
 
 
-def test_the_shells_of_both_languages_read_each_others_values(healthy: RealCluster) -> None:
+def test_the_shells_of_both_languages_read_each_others_values(healthy: Cluster) -> None:
     quoted = b'"' + b"".join(b"\\x%02x" % byte for byte in EVERY_BYTE) + b'"'
     for key, writer, reader in ((b"by-python", PYTHON, SWIFT), (b"by-swift", SWIFT, PYTHON)):
-        assert healthy.shell(writer, b"set %s %s\n" % (key, quoted)) == b"OK\n"
-        assert healthy.shell(reader, b"get %s\n" % key) == healthy.shell(writer, b"get %s\n" % key)
+        assert shell(healthy, writer, b"set %s %s\n" % (key, quoted)) == b"OK\n"
+        assert shell(healthy, reader, b"get %s\n" % key) == shell(healthy, writer, b"get %s\n" % key)
     session = (
         b'set a ""\nget a\nset a OK\nget a\nset "k\\x00y" "v\\n"\nget "k\\x00y"\nget none\nset a b -5\nwhat\nget\n'
     )
-    assert codes(healthy.shell(PYTHON, session)) == codes(healthy.shell(SWIFT, session))
+    assert codes(shell(healthy, PYTHON, session)) == codes(shell(healthy, SWIFT, session))
 
 
-def test_a_pipe_learns_that_a_command_failed(healthy: RealCluster) -> None:
-    command = [*PYTHON, "shell", "--timeout", "60s", "--shardmap", str(healthy.path)]
+def test_a_pipe_learns_that_a_command_failed(healthy: Cluster) -> None:
+    command = [*PYTHON, "shell", "--timeout", "60s", "--shardmap", str(healthy.map)]
     for line, code in ((b"get a", 0), (b"what", 2), (b"set a b -1", 2)):
         assert subprocess.run(command, input=line, capture_output=True, timeout=60).returncode == code
 

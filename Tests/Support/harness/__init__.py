@@ -1,0 +1,35 @@
+"""Starts real servers, etcd and network namespaces for all tests, tools and benchmarks that are written in Python.
+
+`Cluster()` is the reference cluster, the one that the manual installs. Each departure from it is an explicit argument.
+The package needs Python 3.9 and its standard library only. Put Tests/Support on the module path to import it.
+"""
+
+from .cluster import Cluster, Node, in_a_ring
+from .credentials import Credentials, make_certificates
+from .etcd import Etcd
+from .network import Network
+from .processes import Process, eventually, flags, free_port, reserved_port
+from .programs import ROOT, TOOLS, HarnessError, call, etcd_program, fetch, install, server_program
+
+__all__ = [
+    "ROOT",
+    "TOOLS",
+    "Cluster",
+    "Credentials",
+    "Etcd",
+    "HarnessError",
+    "Network",
+    "Node",
+    "Process",
+    "call",
+    "etcd_program",
+    "eventually",
+    "fetch",
+    "flags",
+    "free_port",
+    "in_a_ring",
+    "install",
+    "make_certificates",
+    "reserved_port",
+    "server_program",
+]

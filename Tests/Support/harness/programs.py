@@ -1,0 +1,62 @@
+"""Finds the programs that the harness starts, and runs short commands."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import urllib.request
+from collections.abc import Mapping
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[3]
+TOOLS = ROOT / ".build/tools"
+
+
+class HarnessError(Exception):
+    """A program is missing or has failed, or something did not happen in time."""
+
+
+def call(
+    *words: object, given: str = "", environment: Mapping[str, str] | None = None, timeout: float | None = None
+) -> str:
+    """Runs a program to its end, and returns its output. The error of a failure has the last lines that it printed."""
+    command, variables = [str(word) for word in words], {**os.environ, **(environment or {})}
+    try:
+        ended = subprocess.run(
+            command, input=given, capture_output=True, text=True, errors="replace", env=variables, timeout=timeout
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise HarnessError(f"cannot run {command[0]}: {error}") from None
+    if ended.returncode != 0:
+        last = (ended.stdout + ended.stderr).splitlines()[-20:]
+        raise HarnessError("\n".join([f"{' '.join(command)} exited with code {ended.returncode}:", *last]))
+    return ended.stdout
+
+
+def fetch(url: str, body: bytes | None = None, timeout: float = 60) -> bytes:
+    """An HTTP GET, or a POST of the body, that ignores the environment's proxy."""
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, body, timeout) as answer:
+        return bytes(answer.read())
+
+
+def _requirements(*words: str) -> None:
+    call("bash", "-c", 'cd "$0" && source scripts/requirements.sh && "$@"', ROOT, *words)
+
+
+def install(*requirements: str) -> None:
+    """Installs the Debian packages whose command is missing. Each requirement is COMMAND:PACKAGE."""
+    _requirements("install_missing", *requirements)
+
+
+def server_program() -> Path:
+    if not os.environ.get("SHARDKV_BINARY"):
+        raise HarnessError("set SHARDKV_BINARY to the shardkv program, for example .build/debug/shardkv")
+    return Path(os.environ["SHARDKV_BINARY"]).resolve()
+
+
+def etcd_program() -> Path:
+    """The installed etcd, or else that of Debian's package, unpacked into .build/tools."""
+    program = TOOLS / "usr/bin/etcd"
+    if not program.exists():
+        _requirements("provide_etcd")
+    return program
