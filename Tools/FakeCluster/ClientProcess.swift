@@ -9,7 +9,7 @@ struct FakeClusterError: Error, CustomStringConvertible {
 
 /// A client under test: a process that reads commands, a line each, and prints a line for each.
 final class ClientProcess {
-    private let process: pid_t
+    let process: pid_t
     private let input: Int32
     private let output: Int32
     /// What it printed after the last whole line.

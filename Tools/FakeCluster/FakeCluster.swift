@@ -46,6 +46,8 @@ final class FakeCluster: Sendable {
         var requests: [Request] = []
         /// What no client may send.
         var violations: [String] = []
+        /// The client has opened its first connection.
+        var hasClient = false
     }
 
     let state = Mutex(State())
@@ -97,6 +99,7 @@ final class FakeCluster: Sendable {
     /// A client connected to a node. Nil = the node says nothing, ever.
     func connected(to node: String, wall: UInt64) -> Reaction? {
         state.withLock { state in
+            state.hasClient = true
             let action = state.takeAction(node, .connect)
             var reaction = Reaction(delayMilliseconds: action.delayMilliseconds)
             var hello = Hello(

@@ -13,12 +13,15 @@ struct FakeClusterCommand: ParsableCommand {
             commands and prints replies as 'shardkv shell' does. proto/conformance/scenarios/README.md describes the \
             files.
 
+            A busy machine can make a correct client time out. So a failed play is repeated if the player or the \
+            client waited \(Scenario.holdUpLimitMilliseconds) ms for a CPU during it, and only then.
+
             EXAMPLES
               shardkv-fake-cluster proto/conformance/scenarios/hung-replica.txt -- shardkv shell
               shardkv-fake-cluster proto/conformance/scenarios/*.txt -- python3 -m shardkv shell
 
             EXIT CODE
-              0 all as expected · 1 something was not · 2 and above an error
+              0 all as expected · 1 something was not · 2 an error · 3 see --report-hold-up
             """
     )
 
@@ -30,6 +33,14 @@ struct FakeClusterCommand: ParsableCommand {
         help: "How often to play each scenario. It passes only if all its plays do."
     )
     var plays = 1
+
+    @Option(
+        help: ArgumentHelp(
+            "Repeat no play. Exit with 3, whatever the outcome, if the player or the client waited this long for a CPU.",
+            valueName: "milliseconds"
+        )
+    )
+    var reportHoldUp: UInt64?
 
     @Argument(
         parsing: .captureForPassthrough,
@@ -56,20 +67,22 @@ struct FakeClusterCommand: ParsableCommand {
     }
 
     func run() throws {
-        var faultCount = 0
+        let outcomes: [ScenarioRun.Play]
         do {
-            for path in scenarios { faultCount += try play(path) }
+            outcomes = try scenarios.map(play)
         } catch {
             FileHandle.standardError.write(Data("error: \(error)\n".utf8))
             throw ExitCode(2)
         }
-        if faultCount > 0 { throw ExitCode(1) }
+        if let reportHoldUp, outcomes.contains(where: { $0.holdUpMilliseconds >= reportHoldUp }) { throw ExitCode(3) }
+        if outcomes.contains(where: \.hasFailed) { throw ExitCode(1) }
     }
 
-    /// - Returns: how many expectations were not met.
-    private func play(_ path: String) throws -> Int {
+    private func play(_ path: String) throws -> ScenarioRun.Play {
         let scenario = try Scenario(path: path)
-        let verdicts = try scenario.play(to: command, times: plays)
+        let limit = reportHoldUp == nil ? Scenario.holdUpLimitMilliseconds : .max
+        let play = try scenario.play(to: command, times: plays, holdUpLimitMilliseconds: limit)
+        let verdicts = play.verdicts
         let faults = verdicts.filter { $0.fault != nil }
         let outcome = faults.isEmpty ? "ok" : "\(faults.count) of \(verdicts.count) FAILED"
         if !quiet || !faults.isEmpty { print("\(path): \(scenario.title): \(outcome)") }
@@ -77,11 +90,16 @@ struct FakeClusterCommand: ParsableCommand {
             print("  \(verdict.fault == nil ? "ok    " : "FAILED") line \(verdict.lineNumber): \(verdict.text)")
             if let fault = verdict.fault { print("         \(fault)") }
         }
-        return faults.count
+        if play.hasFailed { print("  the longest wait for a CPU was \(play.holdUpMilliseconds) ms") }
+        return play
     }
 }
 
 extension Scenario {
+    /// Less than half of the time after which a client gives up on an attempt.
+    static let holdUpLimitMilliseconds: UInt64 = 100
+    private static let mostRepetitions = 4
+
     init(path: String) throws {
         let content = try FileSnapshot(path: path).content
         do throws(ScenarioError) {
@@ -89,20 +107,30 @@ extension Scenario {
         } catch { throw FakeClusterError("\(path): \(error.message)") }
     }
 
-    /// The verdicts of the first play in which something is not as expected, or else of the last.
-    func play(to command: [String], times plays: Int) throws -> [ScenarioRun.Verdict] {
+    /// Returns the first play that fails, or else the last. A failed play that was held up is repeated instead.
+    func play(
+        to command: [String],
+        times plays: Int,
+        holdUpLimitMilliseconds: UInt64 = holdUpLimitMilliseconds
+    ) throws -> ScenarioRun.Play {
         var template = Array("/tmp/shardkv-fake-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else {
             throw FakeClusterError("cannot make a directory in /tmp: \(String(cString: strerror(errno)))")
         }
         let directory = template.withUnsafeBufferPointer { String(cString: $0.baseAddress!) }
         defer { rmdir(directory) }
-        var verdicts: [ScenarioRun.Verdict] = []
-        for _ in 0..<plays {
+        var (passed, repetitions) = (0, 0)
+        while true {
             var run = try ScenarioRun(self, directory: directory)
-            verdicts = try run.play(to: command)
-            if verdicts.contains(where: { $0.fault != nil }) { break }
+            let play = try run.play(to: command)
+            if !play.hasFailed {
+                passed += 1
+                if passed == plays { return play }
+            } else if play.holdUpMilliseconds >= holdUpLimitMilliseconds, repetitions < Self.mostRepetitions {
+                repetitions += 1
+            } else {
+                return play
+            }
         }
-        return verdicts
     }
 }

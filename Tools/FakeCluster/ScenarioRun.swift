@@ -19,6 +19,14 @@ struct ScenarioRun {
         let fault: String?
     }
 
+    struct Play {
+        let verdicts: [Verdict]
+        /// The longest delay of the player or the client, as `HoldUpWatch` measures it.
+        let holdUpMilliseconds: UInt64
+
+        var hasFailed: Bool { verdicts.contains { $0.fault != nil } }
+    }
+
     /// A command, and how things stood when its reply came.
     private struct Outcome {
         let command: Scenario.ClientCommand
@@ -55,13 +63,15 @@ struct ScenarioRun {
         try writeMap()
     }
 
-    mutating func play(to command: [String]) throws -> [Verdict] {
+    mutating func play(to command: [String]) throws -> Play {
         defer {
             for server in servers { try? server.stop() }
             unlink(mapPath)
         }
         let client = try ClientProcess(command, environment: ["SHARDKV_SHARDMAP": mapPath])
         defer { client.stop() }
+        let watch = HoldUpWatch(client: client.process) { [cluster] in cluster.state.withLock { $0.hasClient } }
+        defer { _ = watch.stop() }
         var outcomes: [Outcome] = []
         for entry in scenario.entries {
             switch entry {
@@ -77,10 +87,12 @@ struct ScenarioRun {
             }
         }
         // Only now, because a request may arrive after the reply to its command.
-        return outcomes.flatMap { judge($0) }
+        let verdicts =
+            outcomes.flatMap { judge($0) }
             + cluster.state.withLock { state in
                 state.violations.map { Verdict(lineNumber: 0, text: "the protocol", fault: $0) }
             }
+        return Play(verdicts: verdicts, holdUpMilliseconds: watch.stop())
     }
 
     private func run(_ command: Scenario.ClientCommand, by client: ClientProcess) -> Outcome {

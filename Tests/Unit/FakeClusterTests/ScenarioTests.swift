@@ -24,11 +24,17 @@ struct ScenarioTests {
     }()
 
     /// On a thread that may wait.
-    private func play(_ file: String, to client: [String], plays: Int = 1) async throws -> [ScenarioRun.Verdict] {
+    private func play(
+        _ file: String,
+        to client: [String],
+        plays: Int = 1,
+        holdUpLimit: UInt64 = Scenario.holdUpLimitMilliseconds
+    ) async throws -> [ScenarioRun.Verdict] {
         let scenario = try Scenario(path: Self.folder.appending(path: file).path)
         return try await withCheckedThrowingContinuation { continuation in
             DispatchQueue.global().async {
-                continuation.resume(with: Result { try scenario.play(to: client, times: plays) })
+                let play = Result { try scenario.play(to: client, times: plays, holdUpLimitMilliseconds: holdUpLimit) }
+                continuation.resume(with: play.map(\.verdicts))
             }
         }
     }
@@ -73,13 +79,16 @@ struct ScenarioTests {
         #expect(verdict.fault == nil)
     }
 
-    @Test func onePlayThatFailsIsEnough() async throws {
+    /// With a limit of 0, every play counts as held up.
+    @Test(arguments: [0, Scenario.holdUpLimitMilliseconds])
+    func aFailedPlayIsRepeatedOnlyIfItWasHeldUp(limit: UInt64) async throws {
         let mark = FileManager.default.temporaryDirectory.appending(path: "shardkv-played-\(UUID())").path
         defer { rmdir(mark) }
         // Says nothing in the first play.
         let script = #"mkdir "$1" 2>/dev/null || exec "$0" shell"#
-        let verdicts = try await play("healthy.txt", to: ["/bin/sh", "-c", script, Self.shell[0], mark], plays: 2)
-        #expect(verdicts.first?.fault == "the reply is missing")
+        let client = ["/bin/sh", "-c", script, Self.shell[0], mark]
+        let verdicts = try await play("healthy.txt", to: client, plays: 2, holdUpLimit: limit)
+        #expect(verdicts.first?.fault == (limit == 0 ? nil : "the reply is missing"))
     }
 
     @Test func faultsAreExplained() async throws {

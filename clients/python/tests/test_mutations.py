@@ -16,8 +16,9 @@ from mutations import MUTATIONS, Mutation
 PLAYER = os.environ.get("SHARDKV_FAKE_CLUSTER")
 PACKAGE = Path(__file__).parents[1] / "src" / "shardkv"
 SCENARIOS = Path(__file__).parents[3] / "proto" / "conformance" / "scenarios"
-PLAYS = 3
-"""A busy machine can hide a fault: a client that is held up seems to wait as it should."""
+HOLD_UP_MS, HELD_UP_EXIT_CODE, MOST_PLAYS = 20, 3, 5
+"""A client that is held up seems to wait as it should, and scenarios demand waits from 40 ms. The player reports such
+a play, and only that one is repeated."""
 
 each_mutation = pytest.mark.parametrize("mutation", MUTATIONS, ids=lambda mutation: mutation.fault)
 
@@ -39,12 +40,13 @@ def play(mutation: Mutation) -> str:
         copy = shutil.copytree(PACKAGE, Path(folder) / "shardkv")
         (copy / mutation.file).write_text(mutated_source(mutation))
         scenario = SCENARIOS / f"{mutation.scenario}.txt"
-        command = [str(PLAYER), "--quiet", str(scenario), "--", sys.executable, "-m", "shardkv", "shell"]
+        command = [str(PLAYER), "--quiet", f"--report-hold-up={HOLD_UP_MS}", str(scenario)]
+        command += ["--", sys.executable, "-m", "shardkv", "shell"]
         command += ["--timeout", "3s"]  # also for reads, which a fault often lets run to their end
         environment = os.environ | {"PYTHONPATH": folder}
-        for _ in range(PLAYS):
+        for _ in range(MOST_PLAYS):
             result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=240)
-            if is_noticed(mutation, result.stdout):
+            if is_noticed(mutation, result.stdout) or result.returncode != HELD_UP_EXIT_CODE:
                 break
     return result.stdout + result.stderr
 

@@ -13,8 +13,6 @@ PLAYER = os.environ.get("SHARDKV_FAKE_CLUSTER")
 pytestmark = pytest.mark.skipif(not PLAYER, reason="SHARDKV_FAKE_CLUSTER does not name the program that plays them")
 FOLDER = Path(__file__).parents[3] / "proto" / "conformance" / "scenarios"
 SCENARIOS = sorted(FOLDER.glob("*.txt"))
-PLAYS = 3
-"""A busy machine can hold a node up until a correct client asks another one. A fault shows in every play."""
 
 
 def test_there_are_scenarios() -> None:
@@ -24,8 +22,5 @@ def test_there_are_scenarios() -> None:
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.stem)
 def test_the_shell_passes(scenario: Path) -> None:
     command = [str(PLAYER), "--quiet", str(scenario), "--", sys.executable, "-m", "shardkv", "shell"]
-    for _ in range(PLAYS):
-        result = subprocess.run(command, capture_output=True, text=True, timeout=240)
-        if result.returncode != 1:
-            break
+    result = subprocess.run(command, capture_output=True, text=True, timeout=240)
     assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
