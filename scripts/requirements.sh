@@ -84,6 +84,26 @@ provide() {
 
 provide_etcd() { provide etcd etcd-server; }
 
+# provide_python makes the virtual environment .build/python, with the Python client and the tools of its tests.
+provide_python() {
+    command -v python3 >/dev/null || fail "Python is missing; get 3.11 or later"
+    python3 -c 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null ||
+        fail "Python 3.11 or later with its module venv is missing; on Debian: apt-get install python3-venv"
+    [ -x .build/python/bin/python ] || python3 -m venv .build/python
+    cmp -s clients/python/pyproject.toml .build/python/installed.toml && return 0
+    .build/python/bin/pip install --quiet --disable-pip-version-check -e 'clients/python[test]'
+    cp clients/python/pyproject.toml .build/python/installed.toml
+}
+
+# provide_server exports SHARDKV_BINARY. If that is not set, it makes a release build.
+provide_server() {
+    if [ -z "${SHARDKV_BINARY:-}" ]; then
+        swift build -c release --product shardkv >&2
+        SHARDKV_BINARY=$(swift build -c release --product shardkv --show-bin-path)/shardkv
+    fi
+    export SHARDKV_BINARY
+}
+
 provide_prometheus() {
     provide prometheus prometheus
     provide promtool prometheus

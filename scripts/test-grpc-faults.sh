@@ -15,10 +15,7 @@ install_missing protoc:protobuf-compiler go:golang-go protoc-gen-go:protoc-gen-g
 [[ -d /usr/share/gocode/src/google.golang.org/grpc && -d /usr/share/gocode/src/google.golang.org/protobuf ]] ||
     as_root apt-get install -q -y --no-install-recommends golang-google-grpc-dev golang-github-golang-protobuf-1-5-dev >&2
 provide_etcd
-if [ -z "${SHARDKV_BINARY:-}" ]; then
-    swift build -c release --product shardkv >&2
-    SHARDKV_BINARY=$(swift build -c release --product shardkv --show-bin-path)/shardkv
-fi
+provide_server
 
 environment=$PWD/.build/tools/grpc-python
 [ -x "$environment/bin/python" ] || python3 -m venv "$environment"

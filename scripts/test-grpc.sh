@@ -12,11 +12,7 @@ install_missing protoc:protobuf-compiler grpc_cpp_plugin:protobuf-compiler-grpc 
 pkg-config --exists grpc++ || {
     as_root apt-get install -q -y --no-install-recommends libgrpc++-dev libprotobuf-dev >&2
 }
-if [ -z "${SHARDKV_BINARY:-}" ]; then
-    swift build -c release --product shardkv >&2
-    SHARDKV_BINARY=$(swift build -c release --product shardkv --show-bin-path)/shardkv
-fi
-export SHARDKV_BINARY
+provide_server
 
 environment=$PWD/.build/tools/grpc-python
 [ -x "$environment/bin/python" ] || python3 -m venv "$environment"

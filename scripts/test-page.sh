@@ -14,9 +14,5 @@ help_if_asked "$@"
 cd "$(dirname "$0")/.."
 install_missing chromium:chromium python3:python3 pngquant:pngquant
 [ -d /usr/share/fonts/opentype/inter ] || as_root apt-get install -q -y --no-install-recommends fonts-inter >&2
-if [ -z "${SHARDKV_BINARY:-}" ]; then
-    swift build -c release --product shardkv >&2
-    SHARDKV_BINARY=$(swift build -c release --product shardkv --show-bin-path)/shardkv
-fi
-export SHARDKV_BINARY
+provide_server
 PYTHONPATH=Tests/Support exec python3 Tests/Process/Page/drive.py "$@"

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Tests the Python client in a virtual environment of its own: lint, types, then all tests.
+# Tests the Python client in a virtual environment of its own: lint, types, then all tests. It also tests the drill's
+# ledger.
 #
 # SHARDKV_BINARY=PROGRAM is the server to test with, SHARDKV_FAKE_CLUSTER=PROGRAM plays the scenarios
 # (shardkv-fake-cluster); without them those tests are skipped.
@@ -8,20 +9,16 @@ set -euo pipefail
 source "$(dirname "$0")/requirements.sh"
 help_if_asked "$@"
 cd "$(dirname "$0")/.."
-command -v python3 >/dev/null || fail "Python is missing; get 3.11 or later"
-python3 -c 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null ||
-    fail "Python 3.11 or later with its module venv is missing; on Debian: apt-get install python3-venv"
+provide_python
 # The tests with servers exchange values with the C client, and call the example's web application.
 [ -z "${SHARDKV_BINARY:-}" ] || install_missing make:make cc:gcc curl:curl pgrep:procps
 
 environment=$PWD/.build/python
-[ -x "$environment/bin/python" ] || python3 -m venv "$environment"
-"$environment/bin/pip" install --quiet --disable-pip-version-check -e 'clients/python[test]'
 cd clients/python
 generator=../../proto/conformance/generator
 "$environment/bin/ruff" check --config pyproject.toml --quiet . "$generator"
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check . "$generator"
-examples=(../../Tests/Process/GRPC ../../examples)
+examples=(../../Tests/Process/GRPC ../../Tools/Drill ../../examples)
 "$environment/bin/ruff" check --config pyproject.toml --quiet "${examples[@]}"
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${examples[@]}"
 measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harness)
@@ -30,3 +27,4 @@ measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harn
 "$environment/bin/mypy"
 # Most tests wait for other processes, so they run side by side.
 "$environment/bin/pytest" --quiet --numprocesses 4 --dist worksteal
+"$environment/bin/pytest" --quiet --config-file pyproject.toml ../../Tools/Drill

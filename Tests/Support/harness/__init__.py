@@ -6,6 +6,7 @@ The package needs Python 3.9 and its standard library only. Put Tests/Support on
 
 from .cluster import Cluster, Node, in_a_ring
 from .credentials import Credentials, make_certificates
+from .disks import SimulatedDisk, preload
 from .etcd import Etcd
 from .network import Network
 from .processes import Process, eventually, flags, free_port, reserved_port
@@ -21,6 +22,7 @@ __all__ = [
     "Network",
     "Node",
     "Process",
+    "SimulatedDisk",
     "call",
     "etcd_program",
     "eventually",
@@ -30,6 +32,7 @@ __all__ = [
     "in_a_ring",
     "install",
     "make_certificates",
+    "preload",
     "reserved_port",
     "server_program",
 ]

@@ -188,10 +188,13 @@ class Cluster(Resources):
 
     def stop(self, name: str) -> None:
         """Stops a node as an operator does: it hands its shards over, and must exit with code 0."""
+        self.nodes[name].process.terminate()
+        self.wait_for_exit(name)
+
+    def wait_for_exit(self, name: str, codes: Sequence[int] = (0,)) -> None:
         process = self.nodes[name].process
         self._expected.discard(name)
-        process.terminate()
-        if (code := process.finish()) != 0:
+        if (code := process.finish()) not in codes:
             raise HarnessError(f"{name} exited with code {code}: {process.errors[-2000:]}")
 
     def check_running(self) -> None:

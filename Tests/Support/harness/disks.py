@@ -1,0 +1,77 @@
+"""Disks that can lose power or fail, by a library that is preloaded into the server."""
+
+from __future__ import annotations
+
+import os
+import struct
+from pathlib import Path
+
+from .cluster import Node
+from .programs import ROOT, call
+
+PAGE_BYTES = 4096
+UNDO_RECORD = struct.Struct(f"<qq{PAGE_BYTES}s")
+"""`struct undo` of machine.c: the file's size, a page's position, and that page's contents before a write."""
+SETTINGS = struct.Struct("<qq")
+"""`struct settings` of machine.c: the clock's offset, and whether the disk is full."""
+
+
+def preload(node: Node, source: Path, *compiler_options: str) -> None:
+    """Compiles a C file, and loads it into the node's server from its next start on."""
+    library = node.folder / f"{source.stem}.so"
+    call("cc", "-shared", "-fPIC", "-O1", *compiler_options, "-o", library, source)
+    node.environment["LD_PRELOAD"] = str(library)
+
+
+class SimulatedDisk:
+    """Tracks which bytes a node has not flushed. Tools/ChaosPreload/machine.c does that, and describes its files."""
+
+    def __init__(self, node: Node) -> None:
+        """The node must not be running. All that its data directory holds now counts as flushed."""
+        self._data, self._journal, self._settings = node.data, node.folder / "journal", node.folder / "settings"
+        self._data.mkdir(exist_ok=True)
+        self._journal.mkdir()
+        self._settings.write_bytes(SETTINGS.pack(0, 0))
+        with (self._journal / "names").open("w") as names:
+            for file in self._files():
+                os.link(file, self._journal / str(file.stat().st_ino))
+                print(file.stat().st_ino, file.name, file=names)
+        preload(node, ROOT / "Tools/ChaosPreload/machine.c")
+        node.environment["CHAOS_MACHINE"] = str(node.folder)
+
+    def set_failing(self, is_failing: bool) -> None:
+        """A failing disk refuses every write with ENOSPC."""
+        with self._settings.open("r+b") as settings:  # in place, because the server has mapped the file
+            settings.write(SETTINGS.pack(0, is_failing))
+
+    def discard_unflushed(self) -> None:
+        """Restores the names and contents of the last flush. The server must have been killed."""
+        flushed = [line.split() for line in (self._journal / "names").read_text().splitlines()]
+        for file in self._files():
+            file.unlink()
+        for inode, name in flushed:
+            _undo(self._journal / inode)
+            os.link(self._journal / inode, self._data / name)
+        kept = {"names", *(inode for inode, _ in flushed)}
+        for file in self._journal.iterdir():
+            if file.name not in kept:
+                file.unlink()
+
+    def _files(self) -> list[Path]:
+        return [file for file in self._data.iterdir() if file.is_file() and not file.name.startswith(".")]
+
+
+def _undo(path: Path) -> None:
+    """Applies a file's undo records from the last to the first, one at a time: there may be gigabytes of them."""
+    journal = path.with_suffix(".undo")
+    count = journal.stat().st_size // UNDO_RECORD.size if journal.exists() else 0
+    if count == 0:
+        return
+    with journal.open("rb") as records, path.open("r+b") as file:
+        flushed_size = UNDO_RECORD.unpack(os.pread(records.fileno(), UNDO_RECORD.size, 0))[0]
+        for index in reversed(range(count)):
+            record = os.pread(records.fileno(), UNDO_RECORD.size, index * UNDO_RECORD.size)
+            _, position, page = UNDO_RECORD.unpack(record)
+            if position < flushed_size:
+                os.pwrite(file.fileno(), page, position)
+        file.truncate(flushed_size)

@@ -1,0 +1,113 @@
+"""The drill. scripts/drill.sh runs it, and describes its options."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import re
+import resource
+import signal
+import sys
+import tempfile
+from collections.abc import Iterator
+from itertools import islice
+from pathlib import Path
+from time import monotonic
+
+import report
+import steps
+from access import Access
+from drill import Drill
+from harness import HarnessError
+from load import Load
+
+from shardkv import ShardKVError
+
+FULL = {"size": 2 << 30, "clients": 200, "rate": 1000, "seconds": 3.0, "patience": 300}
+SMALL = {"size": 32 << 20, "clients": 100, "rate": 600, "seconds": 0.7, "patience": 120}
+
+
+def size(text: str) -> int:
+    if not (parts := re.fullmatch(r"(\d+)([KMG])iB", text)):
+        raise argparse.ArgumentTypeError(f"{text} is not a size such as 500MiB or 2GiB")
+    return int(parts[1]) << 10 * (1 + "KMG".index(parts[2]))
+
+
+def positive(text: str) -> int:
+    if not text.isdigit() or int(text) == 0:
+        raise argparse.ArgumentTypeError(f"{text} is not a whole number above 0")
+    return int(text)
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="scripts/drill.sh", usage="see scripts/drill.sh --help", add_help=False)
+    parser.add_argument("--small", action="store_true")
+    parser.add_argument("--size", type=size)
+    for option in ("--clients", "--rate", "--threads", "--shards"):
+        parser.add_argument(option, type=positive)
+    parser.add_argument("--durability", choices=["logged", "durable"])
+    parser.add_argument("--result", type=Path)
+    parser.set_defaults(**(SMALL if parser.parse_args().small else FULL))
+    options = parser.parse_args()
+    if options.result and not options.result.parent.is_dir():
+        parser.error(f"--result: there is no directory {options.result.parent}")
+    return options
+
+
+@contextlib.contextmanager
+def step(drill: Drill, title: str | None) -> Iterator[None]:
+    """Times a step, and prints the violations that it has brought to light."""
+    print(f"{title} …", file=sys.stderr, flush=True)
+    began_at, known, known_problems = monotonic(), len(drill.violations), len(drill.reported_problems)
+    yield
+    new = len(drill.violations) - known
+    drill.steps.append((str(title), monotonic() - began_at, new))
+    lines = [f"{key!r}: {detail}" for _, key, detail in islice(drill.violations.values(), known, known + 5)]
+    lines += [f"status reports: {summary}" for summary in drill.reported_problems[known_problems:]]
+    print(f"  {monotonic() - began_at:.1f} s, {new} violations", *lines, sep="\n  ", file=sys.stderr, flush=True)
+
+
+def run(drill: Drill) -> None:
+    with contextlib.ExitStack() as first_cluster:
+        with step(drill, "the cluster starts, and the data is loaded"):
+            drill.cluster = first_cluster.enter_context(drill.new_cluster("first"))
+            access = Access.to(drill.cluster)
+            drill.data_bytes = drill.bulk.load(access)
+            drill.load = first_cluster.enter_context(Load(access, drill.options.clients, drill.options.rate))
+        for action in steps.UNDER_LOAD:
+            with step(drill, action.__doc__):
+                drill.load.resume()
+                drill.run_load()
+                drill.cluster.wait_ready(drill.options.patience)
+                action(drill)
+                drill.wait_ready()
+                drill.run_load()
+                drill.ledger.record(drill.load.pause())
+                drill.check(drill.cluster, is_complete=action is steps.UNDER_LOAD[-1])
+    for action in steps.AFTERWARDS:
+        with step(drill, action.__doc__):
+            action(drill)
+
+
+def main() -> None:
+    options = parse_options()
+    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    # An exit lets each `with` end its processes.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    failure = None
+    with tempfile.TemporaryDirectory(prefix="shardkv-backup-") as folder:
+        drill = Drill(options, backup=Path(folder))
+        try:
+            run(drill)
+        except (HarnessError, ShardKVError) as error:
+            failure = error
+    page = report.page(drill, failure)
+    print(page, end="")
+    if options.result:
+        options.result.write_text(page)
+    sys.exit(0 if report.has_passed(drill, failure) else 1)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,38 @@
+"""What a client in another process needs to reach a cluster."""
+
+from __future__ import annotations
+
+import functools
+import ssl
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from harness import Cluster
+
+from shardkv import Options
+
+LONG_TTL_SECONDS = 24 * 3600
+"""Longer than any drill."""
+
+
+class Access(NamedTuple):
+    url: str
+    authority: Path
+    token: str
+
+    @staticmethod
+    def to(cluster: Cluster) -> Access:
+        assert cluster.credentials
+        return Access(cluster.url, cluster.credentials.authority, cluster.credentials.token)
+
+    def options(self, **options: Any) -> Options:
+        return Options(tls=_context(self.authority), token=self.token, **options)
+
+    def batch_options(self) -> Options:
+        """For large batches, which wait for a busy server and do not give up."""
+        return self.options(timeout=120, attempt_timeout=5, connect_timeout=10, retry_floor=10_000)
+
+
+@functools.cache
+def _context(authority: Path) -> ssl.SSLContext:
+    return ssl.create_default_context(cafile=authority)

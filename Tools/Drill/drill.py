@@ -1,0 +1,160 @@
+"""The state of a drill, and the actions of which its steps are made."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import socket
+import time
+from argparse import Namespace
+from collections.abc import Iterable
+from itertools import count
+from pathlib import Path
+from time import monotonic
+from typing import NamedTuple
+
+from access import Access
+from bulk import Bulk
+from harness import ROOT, Cluster, HarnessError, Node, SimulatedDisk, eventually
+from ledger import Kind, Ledger, Violation, check_audit
+from load import BANK_NAMES, Load, audit_of, read_accounts
+
+from shardkv import BatchError, Client, ShardKVError
+
+SAMPLE_STRIDE = 16
+"""After each step one bulk key in so many is read. Nothing rewrites them, so the last check finds any other loss."""
+READ_KEYS = 5000
+LOGS = ROOT / ".build/drill"
+FATAL_PROBLEMS = ("records_lost", "replicas_differ")
+
+
+class ShardsWaitError(HarnessError):
+    """The shards did not go on by themselves. An operator would have to run `shardkv recover`."""
+
+
+class Figure(NamedTuple):
+    title: str
+    result: str
+    target: str
+    is_met: bool
+
+
+class Drill:
+    cluster: Cluster
+    load: Load
+    load_alone_seconds: float
+    """How long one node took to read its disk while the machine was otherwise idle."""
+    backup_began_at: float
+
+    def __init__(self, options: Namespace, backup: Path) -> None:
+        self.options, self.backup = options, backup
+        self.bulk, self.ledger = Bulk(options.size), Ledger()
+        self.data_bytes = 0
+        self.violations: dict[tuple[Kind, bytes], Violation] = {}
+        """The first one of each kind for each key."""
+        self.reported_problems: list[str] = []
+        self.figures: list[Figure] = []
+        self.steps: list[tuple[str, float, int]] = []
+        """The title, the seconds and the number of new violations of each finished step."""
+        self.disks: dict[str, SimulatedDisk] = {}
+        self._samples = count()
+
+    def new_cluster(self, name: str) -> Cluster:
+        """The reference cluster, with the departures that the command line asks for."""
+        options = {each: value for each in ("threads", "durability") if (value := getattr(self.options, each))}
+        cluster = Cluster(options=options, policy={"shards": self.options.shards} if self.options.shards else None)
+        cluster.callback(_keep_logs, cluster, LOGS / name)
+        return cluster
+
+    def run_load(self) -> None:
+        """Lets the clients work for a moment."""
+        time.sleep(self.options.seconds)
+
+    def measured(self, title: str, result: str, target: str, is_met: bool) -> None:
+        self.figures.append(Figure(title, result, target, is_met))
+
+    # Faults
+
+    def cut_power(self) -> None:
+        """Kills all nodes and all members of etcd, and discards the bytes that the nodes have not flushed."""
+        assert self.cluster.etcd
+        self.cluster.kill()
+        self.cluster.etcd.kill(*self.cluster.etcd.names)
+        for name in self.cluster.nodes:
+            self.disks[name].discard_unflushed()
+
+    def power_on(self, *names: str) -> None:
+        """As in the manual, the host of node nX also runs the member eX of etcd."""
+        assert self.cluster.etcd
+        self.cluster.etcd.start(*(name.replace("n", "e") for name in names))
+        self.cluster.start(*names)
+
+    # Waiting
+
+    def wait_ready(self) -> None:
+        self.wait_until_shards_take_writes()
+        self.cluster.wait_ready(self.options.patience)
+
+    def wait_until_shards_take_writes(self) -> None:
+        """Writes a key of each shard until that succeeds."""
+        access, end = Access.to(self.cluster), monotonic() + self.options.patience
+        with eventually("a node answers", lambda: _connect(access), self.options.patience) as client:
+            shard_map = client.shard_map
+            candidates = (b"probe:%d" % number for number in range(40 * shard_map.num_shards))
+            keys = list({shard_map.shard_of(key): key for key in candidates}.values())
+            assert len(keys) == shard_map.num_shards
+            while True:
+                try:
+                    return client.set_many(dict.fromkeys(keys, b""), ttl=60)
+                except BatchError as error:
+                    keys = list(error.failures)
+                self.cluster.check_running()
+                if monotonic() > end:
+                    problems = "; ".join(problem["summary"] for problem in self.cluster.problems())
+                    raise ShardsWaitError(f"{len(keys)} shards take no writes; status says: {problems[:1500]}")
+                time.sleep(0.1)
+
+    def wait_until_loaded(self, node: Node) -> float:
+        """A server opens its port when it has read its disk. Returns that time."""
+        address = (node.host, node.port)
+        eventually(f"{node.name} listens", lambda: socket.create_connection(address), self.options.patience).close()
+        return monotonic()
+
+    # Checks
+
+    def check(self, cluster: Cluster, *, as_of: float | None = None, is_complete: bool = False) -> None:
+        """Compares a cluster with the ledger; the load must be paused.
+
+        The cluster must have all that was acknowledged before `as_of`, which is now by default.
+        """
+        access, keys = Access.to(cluster), self.ledger.keys()
+        self._note(self.ledger.check_history())
+        with Client(access.url, options=access.batch_options()) as client:
+            for first in range(0, len(keys), READ_KEYS):
+                part = keys[first : first + READ_KEYS]
+                found = client.get_many(part)
+                self._note(self.ledger.check_values(found, part, read_at=monotonic(), as_of=as_of or monotonic()))
+            for bank in BANK_NAMES:
+                self._note(check_audit(audit_of(bank, client.transact([], then=read_accounts(bank)).results)))
+        sample = () if is_complete else (next(self._samples) % SAMPLE_STRIDE, SAMPLE_STRIDE)
+        self._note(self.bulk.check(access, *sample))
+        for problem in cluster.problems():
+            if problem["kind"] in FATAL_PROBLEMS and problem["summary"] not in self.reported_problems:
+                self.reported_problems.append(problem["summary"])
+
+    def _note(self, violations: Iterable[Violation]) -> None:
+        for violation in violations:
+            self.violations.setdefault((violation.kind, violation.key), violation)
+
+
+def _keep_logs(cluster: Cluster, folder: Path) -> None:
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True)
+    for log in cluster.folder.glob("*.log"):
+        shutil.copy(log, folder)
+
+
+def _connect(access: Access) -> Client | None:
+    with contextlib.suppress(ShardKVError):
+        return Client(access.url, options=access.options(timeout=1, retry_floor=10_000))
+    return None

@@ -1,0 +1,179 @@
+"""Records what the clients were told, and checks a cluster's contents against that. It does no I/O.
+
+All times are those of the machine's monotonic clock, which all processes share.
+"""
+
+from __future__ import annotations
+
+import enum
+import itertools
+import math
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+import values
+
+IN_DOUBT = math.inf
+"""The `acknowledged_at` of a write that may or may not have taken effect."""
+CLOCK_TOLERANCE_SECONDS = 1.0
+"""Deadlines pass through the wall clock when they are stored on a disk."""
+
+
+class Write(NamedTuple):
+    """A Set or a Delete. Each such key has one writer, which waits for one write's outcome before it sends the next."""
+
+    key: bytes
+    value_number: int | None
+    """It stands for `values.value(number)`; None is a Delete."""
+    ttl: float
+    began_at: float
+    acknowledged_at: float
+
+
+class Increment(NamedTuple):
+    """Adds 1 to a counter."""
+
+    key: bytes
+    result: int | None
+    acknowledged_at: float
+
+
+class Tenure(NamedTuple):
+    """A time in which a client was sure that it held a lock."""
+
+    key: bytes
+    token: int
+    began_at: float
+    ended_at: float
+    was_taken_away: bool = False
+    """The cluster said that it was no longer the client's, long before it could have expired."""
+
+
+class Audit(NamedTuple):
+    """The balances of all accounts of a bank, read in one transaction. They start at 0, and transfers keep the sum."""
+
+    bank: bytes
+    balances: Sequence[int]
+
+
+Event = Write | Increment | Tenure | Audit
+
+
+class Kind(enum.Enum):
+    LOST_WRITE = "lost writes"
+    """An acknowledged Set, Delete, increment or lock is missing."""
+    TORN_TRANSACTION = "torn transactions"
+    LOCK_VIOLATION = "locks with two holders, or with tokens out of order"
+    PHANTOM = "increments that counted twice"
+
+
+class Violation(NamedTuple):
+    kind: Kind
+    key: bytes
+    detail: str
+
+
+class Ledger:
+    def __init__(self) -> None:
+        self._writes: defaultdict[bytes, list[Write]] = defaultdict(list)
+        self._increments: defaultdict[bytes, list[Increment]] = defaultdict(list)
+        self._tenures: defaultdict[bytes, list[Tenure]] = defaultdict(list)
+        self._audits: list[Audit] = []
+        self.counts: Counter[str] = Counter()
+        """The acknowledged events by kind, and the writes in doubt."""
+
+    def record(self, events: Iterable[Event]) -> None:
+        for event in events:
+            match event:
+                case Write():
+                    self._writes[event.key].append(event)
+                    name = "session deletes" if event.value_number is None else "session writes"
+                case Increment():
+                    self._increments[event.key].append(event)
+                    name = "increments and transfers"
+                case Tenure():
+                    self._tenures[event.key].append(event)
+                    name = "lock tenures"
+                case Audit():
+                    self._audits.append(event)
+                    name = "audits"
+            is_in_doubt = isinstance(event, Write | Increment) and event.acknowledged_at == IN_DOUBT
+            self.counts["writes in doubt" if is_in_doubt else name] += 1
+
+    def keys(self) -> list[bytes]:
+        """The keys whose values `check_values` needs."""
+        return [*self._writes, *self._increments]
+
+    def check_values(
+        self, found: Mapping[bytes, bytes], keys: Iterable[bytes], read_at: float, as_of: float
+    ) -> list[Violation]:
+        """`found` is what a read of these keys, which ended at `read_at`, has returned.
+
+        It must reflect each write that was acknowledged before `as_of`, and may reflect any later one.
+        """
+        checked = (
+            self._check_writes(key, found.get(key), read_at, as_of)
+            if key in self._writes
+            else self._check_counter(key, int(found.get(key, 0)), as_of)
+            for key in keys
+        )
+        return [violation for violation in checked if violation]
+
+    def check_history(self) -> list[Violation]:
+        """Checks the answers that the clients got against each other."""
+        violations = [violation for audit in self._audits for violation in check_audit(audit)]
+        for key, increments in self._increments.items():
+            results = Counter(each.result for each in increments if each.result is not None)
+            if repeated := [result for result, count in results.items() if count > 1]:
+                violations.append(Violation(Kind.LOST_WRITE, key, f"two increments returned {repeated[0]}"))
+        for key, tenures in self._tenures.items():
+            violations += _check_tenures(key, sorted(tenures, key=lambda tenure: tenure.began_at))
+        return violations
+
+    def _check_writes(self, key: bytes, value: bytes | None, read_at: float, as_of: float) -> Violation | None:
+        writes = self._writes[key]
+        last = max((index for index, write in enumerate(writes) if write.acknowledged_at < as_of), default=None)
+        if last is None and value is None:
+            return None
+        for write in writes[last or 0 :]:
+            if write.value_number is None:
+                is_explained = value is None
+            elif value is None:
+                is_explained = read_at + CLOCK_TOLERANCE_SECONDS >= write.began_at + write.ttl
+            else:
+                is_explained = value == values.value(write.value_number)
+            if is_explained:
+                return None
+        expected = writes[last or 0].value_number
+        wanted = "no value" if expected is None else values.describe(values.value(expected))
+        return Violation(Kind.LOST_WRITE, key, f"expected {wanted}, found {values.describe(value)}")
+
+    def _check_counter(self, key: bytes, value: int, as_of: float) -> Violation | None:
+        increments = self._increments[key]
+        least = sum(each.acknowledged_at < as_of for each in increments)
+        if value < least:
+            return Violation(Kind.LOST_WRITE, key, f"{least} increments were acknowledged, and the counter is {value}")
+        if value > len(increments):
+            return Violation(Kind.PHANTOM, key, f"{len(increments)} increments were sent, and the counter is {value}")
+        return None
+
+
+def check_audit(audit: Audit) -> list[Violation]:
+    total = sum(audit.balances)
+    return [Violation(Kind.TORN_TRANSACTION, audit.bank, f"the balances add up to {total}, not 0")] if total else []
+
+
+def _check_tenures(key: bytes, tenures: Sequence[Tenure]) -> list[Violation]:
+    violations = [
+        Violation(Kind.LOST_WRITE, key, f"the holder of token {tenure.token} lost the lock before it expired")
+        for tenure in tenures
+        if tenure.was_taken_away
+    ]
+    for earlier, later in itertools.pairwise(tenures):
+        if later.began_at < earlier.ended_at:
+            detail = f"tokens {earlier.token} and {later.token} were held at the same time"
+            violations.append(Violation(Kind.LOCK_VIOLATION, key, detail))
+        elif later.token <= earlier.token:
+            violations.append(Violation(Kind.LOCK_VIOLATION, key, f"token {later.token} follows {earlier.token}"))
+    return violations

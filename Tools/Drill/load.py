@@ -1,0 +1,212 @@
+"""The load that runs during the faults: clients with sessions, counters, locks and transfers, in worker processes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import logging
+import multiprocessing
+import os
+import random
+import signal
+from collections.abc import Awaitable, Iterator
+from multiprocessing.connection import Connection
+from time import monotonic
+from typing import Any
+
+import values
+from access import LONG_TTL_SECONDS, Access
+from harness import HarnessError
+from ledger import IN_DOUBT, Audit, Event, Increment, Tenure, Write
+
+from shardkv import AsyncClient, Do, LockLostError, ShardKVError
+from shardkv.operations import Operation
+
+WORKERS = 2
+COUNTERS, LOCKS, BANKS, ACCOUNTS = 16, 8, 16, 10
+LOCK_TTL_SECONDS = 30
+CALL_TIMEOUT_SECONDS = 5
+BANK_NAMES = [b"{bank-%d}" % bank for bank in range(BANKS)]
+"""Hash tags: a bank's keys are in one shard, so that a transaction can span them."""
+
+
+def read_accounts(bank: bytes) -> list[Operation[bytes | None]]:
+    return [Do.get(b"%s:account:%d" % (bank, account)) for account in range(ACCOUNTS)]
+
+
+def audit_of(bank: bytes, balances: list[bytes | None]) -> Audit:
+    return Audit(bank, [int(balance or 0) for balance in balances])
+
+
+class Load(contextlib.ExitStack):
+    """Controls the worker processes. The load is paused at first."""
+
+    def __init__(self, access: Access, clients: int, calls_per_second: float) -> None:
+        super().__init__()
+        context = multiprocessing.get_context("spawn")
+        self._workers: dict[int, Connection] = {}
+        for first in range(WORKERS):
+            own, theirs = context.Pipe()
+            arguments = (theirs, access, range(first, clients, WORKERS), clients / calls_per_second)
+            worker = context.Process(target=_work, args=arguments, daemon=True)
+            worker.start()
+            theirs.close()
+            self.callback(worker.kill)
+            assert worker.pid
+            self._workers[worker.pid] = own
+        self._receive()
+
+    def resume(self) -> None:
+        self._send()
+
+    def pause(self) -> list[Event]:
+        """Waits until no call is under way. Returns what has happened since `resume`."""
+        self._send()
+        return self._receive()
+
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Suspends the workers at once, for a measurement. Their calls stay under way, and their locks held."""
+        for worker in self._workers:
+            os.kill(worker, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            for worker in self._workers:
+                os.kill(worker, signal.SIGCONT)
+
+    def _send(self) -> None:
+        for connection in self._workers.values():
+            connection.send(None)
+
+    def _receive(self) -> list[Event]:
+        try:
+            return [event for connection in self._workers.values() for event in connection.recv()]
+        except EOFError:
+            raise HarnessError("a process of the load has failed; its error is above") from None
+
+
+def _work(connection: Connection, access: Access, numbers: range, mean_pause: float) -> None:
+    """A worker. The messages that it receives mean "resume" and "pause" in turn."""
+
+    async def main() -> None:
+        events: list[Event] = []
+        async with contextlib.AsyncExitStack() as stack:
+            users = []
+            for number in numbers:
+                options = access.options(timeout=CALL_TIMEOUT_SECONDS, replicate=number % 3 == 0)
+                client = await stack.enter_async_context(AsyncClient(access.url, options=options))
+                users.append(User(number, client, events))
+            while True:
+                connection.send(events)
+                events.clear()
+                await asyncio.to_thread(connection.recv)
+                is_paused = asyncio.Event()
+                async with asyncio.TaskGroup() as tasks:
+                    for user in users:
+                        tasks.create_task(user.run(is_paused, mean_pause))
+                    await asyncio.to_thread(connection.recv)
+                    is_paused.set()
+
+    # The clients warn about each outage, and outages are what the drill is made of.
+    logging.getLogger("shardkv").setLevel(logging.ERROR)
+    asyncio.run(main())
+
+
+class User:
+    """One client, with its own connections. It makes one call at a time, and records each outcome."""
+
+    def __init__(self, number: int, client: AsyncClient, events: list[Event]) -> None:
+        self._number, self._client, self._events = number, client, events
+        self._random = random.Random(number)
+        self._value_numbers = itertools.count((number + 1) * 10**12)
+        self._sessions: list[bytes] = []
+
+    async def run(self, is_paused: asyncio.Event, mean_pause: float) -> None:
+        weights = {
+            self._log_in: 5,
+            self._update: 3,
+            self._log_out: 2,
+            self._count: 4,
+            self._transfer: 4,
+            self._audit: 1,
+        }
+        while True:
+            await asyncio.sleep(self._random.uniform(0, 2 * mean_pause))
+            if is_paused.is_set():
+                return
+            # A failed call that is not in doubt has had no effect.
+            with contextlib.suppress(ShardKVError):
+                if self._number % 10 < 2:
+                    await self._work_under_lock(is_paused)
+                else:
+                    await self._random.choices(list(weights), list(weights.values()))[0]()
+
+    async def _log_in(self) -> None:
+        """Most sessions are never written again, so that no later write hides a loss."""
+        await self._write_session(b"session:%d" % next(self._value_numbers), next(self._value_numbers))
+
+    async def _update(self) -> None:
+        if self._sessions:
+            await self._write_session(self._sessions.pop(), next(self._value_numbers))
+
+    async def _log_out(self) -> None:
+        if self._sessions:
+            await self._write_session(self._sessions.pop(self._random.randrange(len(self._sessions))), None)
+
+    async def _write_session(self, key: bytes, number: int | None) -> None:
+        """A key is not used again after a write in doubt, which might still take effect after the next one."""
+        ttl, began_at = self._random.choice([10, *[LONG_TTL_SECONDS] * 9]), monotonic()
+        call = self._client.delete(key) if number is None else self._client.set(key, values.value(number), ttl=ttl)
+        _, acknowledged_at = await _outcome(call)
+        self._events.append(Write(key, number, ttl, began_at, acknowledged_at))
+        if number is not None and acknowledged_at != IN_DOUBT:
+            self._sessions.append(key)
+
+    async def _count(self) -> None:
+        key = b"counter:%d" % self._random.randrange(COUNTERS)
+        self._events.append(Increment(key, *await _outcome(self._client.increment(key, ttl=LONG_TTL_SECONDS))))
+
+    async def _transfer(self) -> None:
+        """The transaction also counts itself, because the balances would not show the loss of a whole transfer."""
+        bank, amount = self._random.choice(BANK_NAMES), self._random.randrange(1, 1000)
+        source, target = (b"%s:account:%d" % (bank, each) for each in self._random.sample(range(ACCOUNTS), 2))
+        amounts = {source: -amount, bank + b":transfers": 1, target: amount}
+        steps = [Do.increment(key, by, ttl=LONG_TTL_SECONDS) for key, by in amounts.items()]
+        outcome, acknowledged_at = await _outcome(self._client.transact([], then=steps))
+        self._events.append(Increment(bank + b":transfers", outcome.results[1] if outcome else None, acknowledged_at))
+
+    async def _audit(self) -> None:
+        bank = self._random.choice(BANK_NAMES)
+        self._events.append(audit_of(bank, (await self._client.transact([], then=read_accounts(bank))).results))
+
+    async def _work_under_lock(self, is_paused: asyncio.Event) -> None:
+        """Holds a lock until a few sessions are written. So it keeps the lock through an outage, and beyond it."""
+        lock = self._client.lock(b"lock:%d" % self._random.randrange(LOCKS), ttl=LOCK_TTL_SECONDS, wait=1)
+        began_at, was_taken_away = None, False
+        try:
+            async with lock:
+                began_at = held_at = monotonic()
+                goal = len(self._sessions) + 3
+                while len(self._sessions) < goal and not is_paused.is_set():
+                    with contextlib.suppress(ShardKVError):
+                        await self._log_in()
+                    await asyncio.sleep(0.1)
+                    now = monotonic()
+                    held_at = now if lock.is_held else held_at
+        except LockLostError:
+            # The client enters the block with two thirds of the time to live left, or more.
+            was_taken_away = began_at is not None and monotonic() < began_at + LOCK_TTL_SECONDS / 2
+        if began_at is not None:
+            self._events.append(Tenure(lock.key, lock.token, began_at, held_at, was_taken_away))
+
+
+async def _outcome(write: Awaitable[Any]) -> tuple[Any, float]:
+    """The result of a write and the time of its acknowledgement, or else None and IN_DOUBT."""
+    try:
+        return await write, monotonic()
+    except ShardKVError as error:
+        if not error.is_indeterminate:
+            raise
+        return None, IN_DOUBT

@@ -1,0 +1,67 @@
+"""The drill's report, as a page of docs/results."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+import textwrap
+import time
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+from drill import Drill, Figure, ShardsWaitError
+from harness import ROOT, HarnessError, call, server_program
+from ledger import Kind
+
+
+def has_passed(drill: Drill, failure: Exception | None) -> bool:
+    return not (failure or drill.violations or drill.reported_problems)
+
+
+def page(drill: Drill, failure: Exception | None) -> str:
+    options, kinds = drill.options, Counter(kind for kind, _ in drill.violations)
+    counts = {kind.value: kinds[kind] for kind in Kind}
+    counts["losses, or replicas that differ, reported by `status`"] = len(drill.reported_problems)
+    counts["steps that needed `recover`"] = int(isinstance(failure, ShardsWaitError))
+    figures = [Figure(title, f"{count:,}", "0", count == 0) for title, count in counts.items()] + drill.figures
+    departures = [
+        f"`--{name} {value}`" for name in ("threads", "shards", "durability") if (value := vars(options)[name])
+    ]
+    events = ", ".join(f"{count:,} {name}" for name, count in sorted(drill.ledger.counts.items()))
+    about = f"""[The drill](../testing.md#the-drill) ran on the reference cluster{" with " * bool(departures)}\
+{", ".join(departures)}. It loaded {drill.bulk.count:,} sessions of {drill.data_bytes / 2**20:,.0f} MiB in all. Then \
+{options.clients} clients worked through the steps below, and the ledger recorded {events or "nothing"}. Servers, etcd \
+and clients shared one machine. Violations are counted once for each key."""
+    verdict = "**It passed.**" if has_passed(drill, failure) else "**It failed.**"
+    parts = [
+        "# The drill",
+        textwrap.fill(f"{verdict} {about}", 120),
+        *([f"A step did not end:\n```\n{failure}\n```"] if failure else []),
+        _table(["", "result", "target", ""], ([*each[:3], "met" if each.is_met else "**missed**"] for each in figures)),
+        _table(
+            ["step, with its check", "seconds", "new violations"],
+            ([title, f"{seconds:.0f}", violations] for title, seconds, violations in drill.steps),
+        ),
+        "\n".join(["## Where this comes from", *(f"- {fact}" for fact in _origin(drill))]),
+    ]
+    return "\n\n".join(parts) + "\n"
+
+
+def _table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
+    return "\n".join(f"| {' | '.join(map(str, row))} |" for row in [header, ["---"] * len(header), *rows])
+
+
+def _origin(drill: Drill) -> list[str]:
+    try:
+        revision = call("git", "-C", ROOT, "describe", "--always", "--dirty").strip()
+    except HarnessError:
+        revision = "unknown"
+    minutes = sum(seconds for _, seconds, _ in drill.steps) / 60
+    is_own_build = server_program() == (ROOT / ".build/release/shardkv").resolve()
+    build = "the release build" if is_own_build else "SHARDKV_BINARY"
+    return [
+        f"`{shlex.join(['scripts/drill.sh', *sys.argv[1:]])}`, {time.strftime('%Y-%m-%d')}, {minutes:.1f} minutes",
+        f"{call(server_program(), '--version').strip()}, {build}; revision {revision}",
+        f"{os.cpu_count()} cores, Linux {os.uname().release}; load average {os.getloadavg()[1]:.1f}",
+    ]

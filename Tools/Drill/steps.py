@@ -1,0 +1,147 @@
+"""The steps of the drill. To extend it, write a function and add it to a list at the end of this file.
+
+Each step of UNDER_LOAD begins with a ready cluster whose clients are at work. Afterwards the drill waits until the
+cluster is ready again, pauses the load, and checks the data. A step's docstring is its title in the report.
+"""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from time import monotonic
+
+from drill import Drill
+from harness import Node, SimulatedDisk, eventually
+
+Step = Callable[[Drill], None]
+MIB = 1 << 20
+
+
+def kill_one(drill: Drill) -> None:
+    """kill -9 of one node"""
+    drill.cluster.kill("n1")
+    drill.run_load()
+    with drill.load.frozen():
+        began_at = monotonic()
+        drill.cluster.start("n1")
+        drill.load_alone_seconds = drill.wait_until_loaded(drill.cluster.nodes["n1"]) - began_at
+
+
+def kill_all(drill: Drill) -> None:
+    """kill -9 of all nodes"""
+    nodes = list(drill.cluster.nodes.values())
+    before = [_memory(node) for node in nodes]
+    drill.cluster.kill()
+    # Without the clients' writes, all that the nodes write and copy is due to the recovery.
+    with drill.load.frozen(), ThreadPoolExecutor(len(nodes)) as watchers:
+        began_at = monotonic()
+        drill.cluster.start()
+        loaded_at = watchers.map(drill.wait_until_loaded, nodes)
+        drill.wait_until_shards_take_writes()
+        seconds = monotonic() - began_at
+        drill.cluster.wait_ready(drill.options.patience)
+        written = sum(node.process.written_bytes for node in nodes)
+        copied = sum(node.metric("copy_received_bytes_total") for node in nodes)
+        after = [_memory(node) for node in nodes]
+    for how, load in (
+        ("alone", drill.load_alone_seconds),
+        ("while all start (the slowest)", max(loaded_at) - began_at),
+    ):
+        title = f"after kill -9 of all: time until all shards take writes, beside a node's load time {how}"
+        limit = 1.5 * load + 5
+        drill.measured(title, f"{seconds:.1f} s beside {load:.1f} s", f"1.5 × + 5 s = {limit:.1f} s", seconds <= limit)
+    share = (written + copied) / drill.data_bytes
+    result = f"{written / MIB:.1f} + {copied / MIB:.1f} MiB beside {drill.data_bytes / MIB:,.0f} MiB: {share:.1%}"
+    title = "the same: bytes written to all disks and copied between nodes until `ready`, beside one copy of the data"
+    drill.measured(title, result, "10%", share <= 0.1)
+    for kind in before[0]:
+        old, new = max(((a[kind], b[kind]) for a, b in zip(before, after, strict=True)), key=lambda at: at[1] / at[0])
+        title = f"the same: {kind} after the restart beside that before, at the node where it grew most"
+        result = f"{new / MIB:,.0f} MiB beside {old / MIB:,.0f} MiB: {new / old:.2f} ×"
+        drill.measured(title, result, "1.1 ×", new <= 1.1 * old)
+
+
+def _memory(node: Node) -> dict[str, float]:
+    return {
+        "memory that counts for `--max-memory`": node.metric("memory_limited_bytes"),
+        "resident memory": node.process.resident_bytes,
+    }
+
+
+def restart_in_turn(drill: Drill) -> None:
+    """a rolling restart"""
+    for name, node in drill.cluster.nodes.items():
+        drill.cluster.stop(name)
+        # The steps before this one measure real disks. Those after it need disks that can lose power and fail.
+        drill.disks[name] = SimulatedDisk(node)
+        drill.cluster.start(name)
+        drill.wait_until_loaded(node)
+        drill.cluster.wait_ready(drill.options.patience)
+
+
+def cut_power(drill: Drill) -> None:
+    """a power cut of all hosts"""
+    drill.cut_power()
+    drill.power_on(*drill.cluster.nodes)
+
+
+def cut_power_and_lose_a_host(drill: Drill) -> None:
+    """a power cut of all hosts; one returns only after the others have gone on without it"""
+    drill.cut_power()
+    drill.power_on("n2", "n3")
+    drill.wait_until_shards_take_writes()
+    drill.run_load()
+    drill.power_on("n1")
+
+
+def fail_a_disk(drill: Drill) -> None:
+    """a disk fails; later all nodes are stopped, and start with that disk repaired"""
+    cluster = drill.cluster
+    drill.disks["n3"].set_failing(True)
+    eventually("status reports the disk", lambda: cluster.problems("disk_fails"), drill.options.patience, pause=0.5)
+    drill.run_load()
+    cluster.send(signal.SIGTERM)
+    for name in cluster.nodes:
+        # The exit code 2 says that the disk lacks records.
+        cluster.wait_for_exit(name, codes=(0, 2) if name == "n3" else (0,))
+    drill.disks["n3"].set_failing(False)
+    cluster.start()
+
+
+def replace_a_machine(drill: Drill) -> None:
+    """a machine is lost for good, and a new one replaces it"""
+    cluster = drill.cluster
+    cluster.kill("n2")
+    del cluster.nodes["n2"]
+    new = cluster.add_node("n4")
+    cluster.start("n4")
+    drill.wait_until_loaded(new)
+    cluster.run("node", "remove", "n2")
+
+
+def back_up(drill: Drill) -> None:
+    """a backup"""
+    drill.backup_began_at = monotonic()
+    drill.cluster.run("backup", drill.backup)
+
+
+def restore(drill: Drill) -> None:
+    """the backup is restored into a second cluster"""
+    with drill.new_cluster("second") as second:
+        second.run("restore", drill.backup)
+        drill.check(second, as_of=drill.backup_began_at, is_complete=True)
+
+
+UNDER_LOAD: list[Step] = [
+    kill_one,
+    kill_all,
+    restart_in_turn,
+    cut_power,
+    cut_power_and_lose_a_host,
+    fail_a_disk,
+    replace_a_machine,
+    back_up,
+]
+AFTERWARDS: list[Step] = [restore]
+"""These run when the first cluster has ended, so that one machine need not hold two of them."""

@@ -1,0 +1,33 @@
+#!/usr/bin/env bash
+# The drill: loads the reference cluster, and puts it through crashes, power cuts, a failed disk, a rolling restart, a
+# lost machine and a restore, while hundreds of clients work. It fails if an acknowledged write is missing.
+#
+#   scripts/drill.sh [--small] [--size 2GiB] [--threads N] [--result docs/results/drill.md]
+#
+#   --small              32 MiB, 100 clients and short pauses, as in CI
+#   --size SIZE          how much data is loaded first (2GiB). It needs 4 times that in memory, and 15 times on disk
+#   --threads N          the event loops of each server
+#   --result PAGE        also write the report to this file
+#   --clients N          (200)
+#   --rate N             calls a second of all clients together, at most (1000)
+#   --shards N           fewer than the default of `shardkv init` suit a debug build
+#   --durability LEVEL   at `logged` the drill must fail
+#
+# SHARDKV_BINARY=PROGRAM is the server to test; without it a release build is made. The exit code is 1 if the drill
+# fails. A measurement that misses its target is marked in the report, and does not change the exit code. The
+# servers' logs remain in .build/drill.
+set -euo pipefail
+# shellcheck source=scripts/requirements.sh
+source "$(dirname "$0")/requirements.sh"
+help_if_asked "$@"
+root=$(realpath "$(dirname "$0")/..")
+[ -z "${SHARDKV_BINARY:-}" ] || SHARDKV_BINARY=$(realpath "$SHARDKV_BINARY")
+caller=$PWD
+cd "$root"
+install_missing cc:gcc openssl:openssl
+provide_etcd
+provide_python
+provide_server
+# A relative --result is meant from the caller's directory.
+cd "$caller"
+PYTHONPATH=$root/Tests/Support exec "$root/.build/python/bin/python" "$root/Tools/Drill" "$@"
