@@ -186,6 +186,12 @@ if ! await_ready 2>/dev/null; then
     fail "the cluster did not start; the servers' logs are in $logs"
 fi
 
+# The registry outlives a run, so the cluster keeps the level of an earlier run that had no disks.
+if [ -n "$data" ] && [[ " $* " != *" --durability"[\ =]* ]] &&
+    "$shardkv" settings --shardmap "$map" --json | grep -q '"durability": "memory"'; then
+    "$shardkv" settings --shardmap "$map" --durability durable >/dev/null || true
+fi
+
 kept="Its data is lost then; --data-dir DIR would keep it."
 [ -z "$data" ] || kept="Its data stays in $data."
 if grep -q "began empty" "$logs/status"; then

@@ -79,6 +79,7 @@ END
 start() { # NODE
     TSAN_OPTIONS="log_path=$work/reports/n$1 history_size=4" \
         "$server" server --shardmap "$SHARDKV_SHARDMAP" --node "n$1" --threads 2 --data-dir "$work/n$1" \
+        --durability logged \
         --registry "$work/registry" --grpc-listen "127.0.0.1:${ports[$1 + 3]}" >>"$work/n$1.log" 2>&1 </dev/null &
     servers[$1]=$!
 }

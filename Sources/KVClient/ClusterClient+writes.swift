@@ -16,8 +16,10 @@ extension ClusterClient {
         _ completion: @escaping @Sendable (Result<MutationResponse, CallFailure>) -> Void
     ) -> @Sendable () -> Void {
         do throws(CallFailure) {
-            _ = try admit(request)
-            let call = call(request, timeoutMilliseconds, began: time.monotonicMilliseconds)
+            let now = time.monotonicMilliseconds
+            let replicates = replicatedSets?.admit(request, now: now) ?? false
+            _ = try admit(request, replicates: replicates)
+            let call = call(request, timeoutMilliseconds, replicates: replicates, began: now)
             call.start(completion)
             return call.cancel
         } catch {
@@ -32,9 +34,11 @@ extension ClusterClient {
         timeoutMilliseconds: UInt64
     ) async throws(CallFailure) -> MutationResponse {
         let now = time.monotonicMicroseconds
-        guard let route = try admit(request), !replicates(request), timeoutMilliseconds > 0, Request.method != .lock
+        let replicates = replicatedSets?.admit(request, now: now / 1000) ?? false
+        guard let route = try admit(request, replicates: replicates), !replicates, timeoutMilliseconds > 0,
+            Request.method != .lock
         else {
-            return try await end(of: call(request, timeoutMilliseconds, began: now / 1000))
+            return try await end(of: call(request, timeoutMilliseconds, replicates: replicates, began: now / 1000))
         }
         var request = request
         request.call = calls.begin(route.shard)
@@ -66,35 +70,28 @@ extension ClusterClient {
             route: route,
             follow: follow
         )
-        return try await end(of: call(request, timeoutMilliseconds, began: now / 1000, opening))
+        return try await end(of: call(request, timeoutMilliseconds, replicates: false, began: now / 1000, opening))
     }
 
     /// Checks and counts a new write.
     /// - Returns: its route; nil = there is no shard map yet.
-    private func admit(_ request: some MutationRequest) throws(CallFailure) -> Route? {
+    private func admit(_ request: some MutationRequest, replicates: Bool) throws(CallFailure) -> Route? {
         try Self.check(key: request.key)
         retryBudget.count()
         guard let route = try route(of: request.key) else { return nil }
-        if !route.isConfirmed, replicates(request) { askForRouting(along: route) }
+        if !route.isConfirmed, replicates { askForRouting(along: route) }
         // Writes also succeed without a view, but not by the shortest way.
-        if !route.hasView, replicates(request) || route.nodes[0].isSilent {
+        if !route.hasView, replicates || route.nodes[0].isSilent {
             refreshView(of: route.shard, from: route.nodes[Int(route.nextTurn() % UInt64(route.nodes.count))].name)
         }
         return route
-    }
-
-    /// Whether the request goes to all replicas at once: only the primary can judge a condition, tell a version, or
-    /// wait for the disks.
-    private func replicates(_ request: some MutationRequest) -> Bool {
-        guard replicatesSets, let set = request as? SetRequest else { return false }
-        return set.condition == nil && !set.withVersion && !set.withOldValue && !set.keepTTL
-            && set.durability != .durable
     }
 
     /// - Parameter began: in milliseconds.
     private func call<Request: MutationRequest>(
         _ request: Request,
         _ timeoutMilliseconds: UInt64,
+        replicates: Bool,
         began: UInt64,
         _ opening: RunningCall<WritePlan<Request>, Sender, Time>.Opening? = nil
     ) -> RunningCall<WritePlan<Request>, Sender, Time> {
@@ -102,7 +99,7 @@ extension ClusterClient {
         let plan = WritePlan(
             request,
             calls: calls,
-            replicates: replicates(request),
+            replicates: replicates,
             deadline: saturatingSum(hold?.end ?? began, timeoutMilliseconds),
             attemptMilliseconds: attemptMilliseconds,
             hold: hold

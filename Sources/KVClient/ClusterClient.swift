@@ -13,7 +13,8 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     package let nodes: NodeTable
     package let retryBudget: SharedRetryBudget
     let calls: CallIDs
-    let replicatesSets: Bool
+    /// Nil = it is not a replicating client.
+    let replicatedSets: ReplicatedSets?
     let balancer: any Balancer
     let attemptMilliseconds: UInt64
     let random: RandomSource
@@ -36,6 +37,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     ///   - hedgeMilliseconds: the longest that a hedged read waits before it asks a second replica.
     ///   - limitsRetries: false = without the budget, to show what it is for.
     ///   - replicatesSets: send a Set to all replicas at once, where the protocol allows it (S10).
+    ///   - reportDurable: is called once if a replicating client cannot replicate a Set because it is durable.
     ///   - observer: is told what happens.
     package init(
         map: ShardMap?,
@@ -50,6 +52,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
         random: RandomSource = .system,
         limitsRetries: Bool = true,
         replicatesSets: Bool = false,
+        reportDurable: @escaping @Sendable () -> Void = {},
         observer: (any ClientObserver)? = nil
     ) {
         self.nodes = nodes
@@ -60,7 +63,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
         routing = Mutex(Routing(map, epoch: epoch, nodes: nodes, random: random))
         mapFetch = MapFetch(seeds: seeds)
         calls = CallIDs(time: time, random: random)
-        self.replicatesSets = replicatesSets
+        replicatedSets = replicatesSets ? ReplicatedSets(reportDurable: reportDurable) : nil
         self.sender = sender
         self.time = time
         self.balancer = balancer

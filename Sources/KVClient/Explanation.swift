@@ -40,7 +40,7 @@ extension ClusterClient {
                 continue
             }
             learn(view)
-            if replicatesSets,
+            if replicatedSets != nil,
                 let response = try? await send(GetShardMapRequest(), to: node, timeoutMilliseconds: timeoutMilliseconds)
             {
                 confirm(by: response)

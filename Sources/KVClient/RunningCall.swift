@@ -98,10 +98,13 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
                 }
             case .offer(let node, let request):
                 send(request, number, following: nil, now: now / 1000) { answer in
-                    let isTaken = (try? answer.get())?.isTaken
-                    // The replica may have a newer view, which the answer to an ordinary Set would not tell.
-                    if isTaken == false, let route = try? self.newestRoute() {
-                        self.client.refreshView(of: route.shard, from: node)
+                    if case .success(let response) = answer {
+                        let now = self.client.time.monotonicMilliseconds
+                        self.client.replicatedSets?.learn(from: response, to: request, now: now)
+                        // The replica may have a newer view, which the answer to an ordinary Set would not tell.
+                        if !response.isTaken, !response.isDurable, let route = try? self.newestRoute() {
+                            self.client.refreshView(of: route.shard, from: node)
+                        }
                     }
                     self.ended(number, answer) { plan, _ in plan.offerEnded(number, answer) }
                 }

@@ -32,7 +32,7 @@ struct ColdMethod: Sendable {
         now: MonotonicTime,
         _ output: OutputBuffer
     ) throws(RPCError) -> (any LongAnswer)? {
-        try Self.check(request, size, handler.node.limits)
+        try Self.check(request, size, handler.settings.storedLimits)
         return try body(handler, request, now, output)
     }
 
@@ -75,7 +75,15 @@ struct ColdMethod: Sendable {
         },
         "kv.Kv.Recover": unary(.medium) { (handler, request: RecoverRequest, now) in handler.node.recover(request) },
         "kv.Kv.ChangeSettings": ColdMethod { (handler, frame, now, output) throws(RPCError) in
-            throw Refusal.unknownMethod.error(method: frame.method, node: handler.node)
+            let request = try ChangeSettingsRequest(decoding: frame.payload)
+            let address = handler.address(of: frame)
+            handler.node.environment.changeSettings(request.change) { result in
+                switch result {
+                case .success(let settings): address.send(settings)
+                case .failure(let error): address.send(error)
+                }
+            }
+            return nil
         },
         // If the server needs no token, it accepts every token.
         "kv.Kv.Authenticate": unary { (handler, request: AuthenticateRequest, now) in AuthenticateResponse() },

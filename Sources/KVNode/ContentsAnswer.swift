@@ -67,7 +67,7 @@ final class ContentsAnswer: LongAnswer {
                 $0 + $1.key.count + $1.value.count + Self.recordBytes
             }
             // The repeated fields of messages that follow each other are put together.
-            if bytes + 128 <= handler.limits.maxPayloadBytes { part.append(to: output) } else { try retry(output) }
+            if bytes + 128 <= handler.settings.maxResponseBytes { part.append(to: output) } else { try retry(output) }
             return false
         } catch {
             if let start { output.truncate(to: start) }

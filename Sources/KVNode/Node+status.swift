@@ -46,6 +46,7 @@ extension Node {
             peers: replication.withLock { $0.peerStatuses }
         )
         status.connections = statusInputs.connections
+        status.settings = settings.report
         return status
     }
 

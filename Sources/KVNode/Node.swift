@@ -1,4 +1,4 @@
-package import KVCore
+import KVCore
 package import KVDiskLog
 import KVSecurity
 package import KVSharding
@@ -15,7 +15,7 @@ package final class Node: Sendable {
     /// A random number that distinguishes the processes of one node.
     package let process: UInt64
     package let cluster: ClusterIdentity
-    package let limits: Limits
+    package let settings: NodeSettings
     package let pool: MemoryPool
     /// The number of buckets in each store's digests.
     let bucketCount: Int
@@ -56,17 +56,17 @@ package final class Node: Sendable {
     /// A node without replicas until it has read the registry (`registryChanged`).
     /// - Parameters:
     ///   - process: random, greater than 0; the one under which the node is registered.
+    ///   - settings: the cluster's, until the node reads newer ones from the registry.
     ///   - log: where its records go too.
     ///   - found: what the log held at the start, in stores of `pool`.
     ///   - asideFolder: where the node writes the copies that it sets aside.
-    ///   - isDurableByDefault: every write waits for the disks of all replicas.
     ///   - bucketCount: of each store's digests, the same on all nodes; nil = what suits the number of shards.
     ///   - report: told what an operator may want to know; called by any thread that works for the node.
     package init(
         name: String,
         process: UInt64,
         cluster: ClusterIdentity,
-        limits: Limits,
+        settings: ClusterSettings,
         pool: MemoryPool,
         serverVersion: String,
         registry: String = "",
@@ -77,14 +77,13 @@ package final class Node: Sendable {
         log: RecordLog? = nil,
         found: FoundRecords? = nil,
         asideFolder: (any AsideFolder)? = nil,
-        isDurableByDefault: Bool = false,
         environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void = { _ in }
     ) {
         self.name = name
         self.process = process
         self.cluster = cluster
-        self.limits = limits
+        self.settings = NodeSettings(settings)
         self.pool = pool
         self.bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
         self.times = times
@@ -96,7 +95,6 @@ package final class Node: Sendable {
                 found,
                 shardCount: cluster.shardCount,
                 asideFolder: asideFolder,
-                isDurableByDefault: isDurableByDefault,
                 now: environment.now
             )
         }
@@ -126,16 +124,16 @@ package final class Node: Sendable {
         kept = KeptCopies(found?.copies ?? [:])
         copies = Copies(copyOptions)
         readSection = Mutex(reclamation.makeReadSection())
-        let settings = StreamSettings(
+        let streams = StreamSettings(
             pool: pool,
             log: self.log,
             ablations: ablations,
             seed: Self.randomNumber(0, of: process),
             routing: cluster.routing,
-            limits: limits
+            cluster: self.settings
         )
-        settings.clockOffset.set(wall: environment.wall, at: startedAt)
-        table = ShardTable(shardCount: cluster.shardCount, settings: settings)
+        streams.clockOffset.set(wall: environment.wall, at: startedAt)
+        table = ShardTable(shardCount: cluster.shardCount, settings: streams)
     }
 
     deinit { table.deallocate() }

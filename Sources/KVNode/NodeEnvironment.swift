@@ -1,5 +1,6 @@
 package import KVCore
 package import KVRegistry
+package import KVSharding
 package import KVWire
 
 /// All that a node needs from outside: other nodes, the registry, and the time. Tests simulate it.
@@ -34,9 +35,22 @@ package protocol NodeEnvironment: Sendable {
     func readRegistry(_ completion: @escaping @Sendable ([RegistryEntry]) -> Void)
 
     func findEnded(_ processes: [UInt64], _ completion: @escaping @Sendable (Set<UInt64>) -> Void)
+
+    /// Changes the cluster's settings in the registry, unless one of its nodes cannot meet them.
+    func changeSettings(
+        _ change: SettingsChange,
+        _ completion: @escaping @Sendable (Result<SettingsReport, RPCError>) -> Void
+    )
 }
 
 extension NodeEnvironment {
     package var stopwatch: StopwatchTime { StopwatchTime(nanoseconds: now.milliseconds * 1_000_000) }
     package var workNanoseconds: UInt64 { now.milliseconds * 1_000_000 }
+
+    package func changeSettings(
+        _ change: SettingsChange,
+        _ completion: @escaping @Sendable (Result<SettingsReport, RPCError>) -> Void
+    ) {
+        completion(.failure(RPCError(.failedPrecondition, "the settings of this cluster are fixed")))
+    }
 }

@@ -57,7 +57,7 @@ extension NodeHandler {
             answerWithoutRecords(request, frame, cursor: cursor, generation: generation, now: now, output)
             return nil
         }
-        if request.maxPageBytes == 0 && store.statistics.liveBytes > limits.maxPayloadBytes { throw tooLarge(shard) }
+        if request.maxPageBytes == 0 && store.statistics.liveBytes > settings.maxResponseBytes { throw tooLarge(shard) }
         let bare = RequestFrame(
             method: frame.method,
             requestID: frame.requestID,
@@ -112,7 +112,7 @@ extension NodeHandler {
             let count =
                 cursor.position > 0
                 ? Int(clamping: cursor.position)
-                : stream.calls.partCount(partBytes: min(4 << 20, limits.maxPayloadBytes / 4))
+                : stream.calls.partCount(partBytes: min(4 << 20, settings.maxResponseBytes / 4))
             response.calls = stream.calls.part(Int(cursor.stripe), of: count)
             if Int(cursor.stripe) + 1 < count {
                 let next = ScanCursor(stripe: cursor.stripe &+ 1, position: UInt64(count))
@@ -151,7 +151,7 @@ extension NodeHandler {
         RPCError(
             .resourceExhausted,
             "shard \(shard) is larger than a response can be "
-                + "(\(limits.maxPayloadBytes) bytes): ask for it in pages (max_page_bytes)",
+                + "(\(settings.maxResponseBytes) bytes): ask for it in pages (max_page_bytes)",
             reason: .tooLarge
         )
     }

@@ -34,7 +34,7 @@ extension ShardKVClient {
         public var timeout = Self.defaultTimeout
         /// How long a call waits for one node before it looks for another one.
         public var attemptTimeout: Duration = .milliseconds(250)
-        /// What a write needs of the disks, unless it says otherwise; nil = as the servers are configured.
+        /// What a write needs of the disks, unless it says otherwise; nil = the cluster's level.
         public var durability: WriteOptions.Durability?
         /// How reads are spread over the replicas.
         public var balancing: Balancing = .leastCost
@@ -47,8 +47,8 @@ extension ShardKVClient {
         /// after the request left.
         public var sharesReads: Bool = false
         /// Whether the client sends a plain Set to all replicas at once, which saves one of its two round trips. It
-        /// costs more CPU, so it helps only where the replicas are in different zones. Writes with a condition, a
-        /// version in the answer, or the durability `durable` go through the primary in any case.
+        /// costs more CPU, so it helps only where the replicas are in different zones. Writes with a condition or a
+        /// version in the answer go through the primary. So do durable writes, which the client logs once.
         public var replicatesSets: Bool = false
         /// Where the client's metrics go: `MetricsSystem.factory`, or another one; nil = nowhere.
         public var metricsFactory: (any MetricsFactory)?
@@ -60,6 +60,8 @@ extension ShardKVClient {
         public var token: Token?
         /// What connections do besides: a server's own prove that they are of its cluster.
         package var connections = ConnectionOptions()
+        /// Takes advice for the user in place of the logger.
+        package var note: (@Sendable (String) -> Void)?
         /// False = without the budget for retries, to show what it is for.
         package var limitsRetries = true
 

@@ -33,7 +33,7 @@ public final class ShardKVClient: Sendable {
     /// - Parameters:
     ///   - configuration: where the cluster is, and how to call it.
     ///   - eventLoopGroup: does the I/O; stays the caller's.
-    ///   - logger: is told of changes to the shard map.
+    ///   - logger: is told of changes to the shard map, and when a replicating client meets durable Sets.
     /// - Throws: INVALID_ARGUMENT if the shard map, or a file for TLS, cannot be read or is not valid.
     public init(
         configuration: Configuration,
@@ -81,6 +81,10 @@ public final class ShardKVClient: Sendable {
             hedgeMilliseconds: configuration.hedgeDelay.milliseconds,
             limitsRetries: configuration.limitsRetries,
             replicatesSets: configuration.replicatesSets,
+            reportDurable: { [note = configuration.note] in
+                let text = "durable Sets go through the primary, so replicating them saves no round trip"
+                if let note { note(text) } else { logger.warning("\(text)") }
+            },
             observer: metrics
         )
         // Weakly: the connections that the client owns hold it.

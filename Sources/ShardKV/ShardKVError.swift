@@ -25,8 +25,8 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         public static let cancelled = Code(status: .cancelled)
         /// A write that may or may not have happened (`isIndeterminate`), or an error of an unknown kind.
         public static let unknown = Code(status: .unknown)
-        /// An empty key, a TTL that is not above zero, a key or value beyond the server's limits, or an invalid shard
-        /// map.
+        /// An empty key, a TTL that is not above zero, a key or value beyond the cluster's limits, or an invalid shard
+        /// map. A request that is too large for the server to read is `resourceExhausted`.
         public static let invalidArgument = Code(status: .invalidArgument)
         /// No answer within the timeout, or another owner kept a lock for the whole wait.
         public static let deadlineExceeded = Code(status: .deadlineExceeded)

@@ -9,6 +9,10 @@ package struct ClusterRecord: Sendable {
     package private(set) var map: ShardMap?
     package private(set) var registrations: [String: (node: NodeRegistration, incarnation: UInt64)] = [:]
     package private(set) var views: [Int: ShardView] = [:]
+    /// Nil = no server has started yet.
+    private(set) var settings: (value: ClusterSettings, revision: UInt64)?
+    /// The choices of `shardkv init`.
+    private(set) var initialSettings: (value: SettingsChange, revision: UInt64)?
     private var policyRevision: UInt64 = 0
     private var mapEntry: RegistryEntry?
 
@@ -30,6 +34,8 @@ package struct ClusterRecord: Sendable {
             case ClusterPolicy.key:
                 (policy, policyRevision) = (ClusterPolicy(json: entry.value), entry.revision)
                 if policy == nil { throw damaged }
+            case ClusterSettings.key: settings = (try Self.value(of: entry, in: registry), entry.revision)
+            case SettingsChange.initialKey: initialSettings = (try Self.value(of: entry, in: registry), entry.revision)
             case "map":
                 (map, mapEntry) = (try? ShardMap(json: entry.value), entry)
                 if map == nil { throw damaged }
@@ -39,6 +45,14 @@ package struct ClusterRecord: Sendable {
                 if let shard = Int(parts[1]) { views[shard] = ShardView(json: entry.value) }
             default: break
             }
+        }
+    }
+
+    private static func value<Value: RegistryValue>(of entry: RegistryEntry, in registry: any Registry)
+        throws(RegistryError) -> Value
+    {
+        do throws(RegistryValueError) { return try Value(json: entry.value) } catch {
+            throw RegistryError(.unusable, "the entry \(entry.key) of \(registry.location) is unreadable: \(error)")
         }
     }
 

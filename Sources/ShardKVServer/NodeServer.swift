@@ -1,9 +1,9 @@
-package import KVCore
+import KVCore
 import KVGRPC
 import KVDiskLog
 package import KVRegistry
 package import KVNode
-import KVSharding
+package import KVSharding
 import KVStorage
 package import KVEventLoop
 import KVConnections
@@ -33,15 +33,17 @@ package final class NodeServer: Sendable {
         package var grpcListen: ListenAddress?
         /// Nil = the registry has the cluster's secret.
         package var fileSecret: String?
-        /// The loops' threads and limits. The listeners follow from the shard map and from `security`.
+        /// The loops' threads and limits. The listeners follow from the shard map and from `security`, and the sizes
+        /// from `memory` and the cluster's settings.
         package var loops = ServerConfiguration(listeners: [])
-        package var limits = Limits()
-        /// 0 = no limit.
-        package var maxRecordBytes = 0
+        package var memory = MemoryBudget()
+        /// The options that count for a new cluster.
+        package var settings = SettingsChange()
+        /// Nothing of the cluster outlives this process, so each start decides the settings again.
+        package var beginsAnew = false
         package var drainTimeout = Duration.zero
         package var copyOptions = Node.CopyOptions()
         package var dataDirectory: String?
-        package var isDurableByDefault = false
         package var ablations: Ablations = []
 
         /// - Parameter version: of the program.
@@ -72,6 +74,7 @@ package final class NodeServer: Sendable {
     private let server: EpollServer
     private let data: DataDirectory?
     private let security: SecurityFollower
+    private let settings: SettingsFollower
     private let file: Mutex<ShardMapFile?>
     /// The revision up to which the registry was read at the start.
     private let revision: UInt64
@@ -128,6 +131,8 @@ package final class NodeServer: Sendable {
         if map == nil, found.map == nil, !found.isPlanned {
             throw RegistryError(.unusable, "shard map \(path): \(fault ?? "")")
         }
+        let settings = try SettingsFollower(configuration, in: found, of: membership.registry, logger)
+        self.settings = settings
         let peerCredentials = configuration.security.isMapSecure ? configuration.security.peerCredentials : nil
         let peerTLS = peerCredentials.map { TLSOptions(credentials: $0, serverName: .node) }
         let admission = try await membership.seekAdmission(map: map, tls: peerTLS)
@@ -165,7 +170,8 @@ package final class NodeServer: Sendable {
             options: peerOptions,
             eventLoopGroup: Self.eventLoopGroup
         )
-        let pool = MemoryPool(limitBytes: configuration.maxRecordBytes, hashSeed: .random(in: .min ... .max))
+        let recordBytes = configuration.memory.recordBytes(under: settings.atStart)
+        let pool = MemoryPool(limitBytes: recordBytes, hashSeed: .random(in: .min ... .max))
         let data = try Self.openData(configuration, identity, pool, logger)
         if let objection = admission.objection(ofDisk: data?.found.disk.incarnation ?? 0) {
             throw RegistryError(.unusable, objection)
@@ -175,7 +181,7 @@ package final class NodeServer: Sendable {
             name: configuration.node,
             process: membership.process,
             cluster: identity,
-            limits: configuration.limits,
+            settings: settings.atStart,
             pool: pool,
             serverVersion: configuration.version,
             registry: membership.registry.location,
@@ -185,7 +191,6 @@ package final class NodeServer: Sendable {
             log: data?.log,
             found: data?.found,
             asideFolder: data?.asideFolder,
-            isDurableByDefault: configuration.isDurableByDefault,
             environment: environment,
             report: { logger.report($0) }
         )
@@ -194,6 +199,7 @@ package final class NodeServer: Sendable {
         server = Self.makeServer(configuration, at: listen, logger, node, environment.dialer)
         server.setServing(false)
         try Self.listen(server, configuration, membership, logger)
+        try await settings.join()
         let incarnation = try await membership.register(at: address, zone: configuration.zone, disk: data?.found.disk)
         if let reason = data?.begin(incarnation: incarnation) {
             throw RegistryError(.unusable, "\(configuration.node) can't write to its data directory: \(reason)")
@@ -231,6 +237,8 @@ package final class NodeServer: Sendable {
     ) -> EpollServer {
         let address = ListenAddress(host: address.host, port: UInt16(address.port))
         var serverConfiguration = configuration.loops
+        serverConfiguration.requestLimit = node.settings.requestLimit
+        serverConfiguration.memoryBudgetBytes = configuration.memory.connectionBytes(under: node.settings.value)
         serverConfiguration.listeners = configuration.security.listeners(at: address)
         if let address = configuration.grpcListen {
             var listener = configuration.security.bestListener(at: address)
@@ -340,6 +348,7 @@ package final class NodeServer: Sendable {
 
     private func take(_ snapshot: RegistrySnapshot) {
         node.registryChanged(snapshot.entries)
+        settings.follow(node.settings)
         environment.update(node.addresses)
     }
 
@@ -371,17 +380,22 @@ package final class NodeServer: Sendable {
         } catch { node.setRegistryFailure(error.message) }
     }
 
-    /// Until the process is asked to end, or another one has taken the node's place.
+    /// Until the process is asked to end, another one has taken the node's place, or it cannot meet new settings.
     private func waitForEnd(_ signals: ServerSignals) async {
         await withTaskGroup(of: Void.self) { group in
             group.addTask { for await _ in signals.ends { return } }
             group.addTask {
-                while !Task.isCancelled && !self.node.isReplaced { await Self.pause(100) }
+                while !Task.isCancelled, !self.node.isReplaced, self.settings.objection(to: self.node.settings) == nil {
+                    await Self.pause(100)
+                }
             }
             await group.next()
             group.cancelAll()
         }
         if node.isReplaced { logger.critical("another process runs as \(node.name) now: this one ends") }
+        if let objection = settings.objection(to: node.settings) {
+            logger.critical("this node cannot meet the cluster's new settings, and exits: \(objection)")
+        }
     }
 
     /// The node leaves its shards while others have them; only then clients are sent away.

@@ -77,6 +77,17 @@ final class ServerEnvironment: NodeEnvironment {
         Task { if let snapshot = try? await registry.read() { completion(snapshot.entries) } }
     }
 
+    func changeSettings(
+        _ change: SettingsChange,
+        _ completion: @escaping @Sendable (Result<SettingsReport, RPCError>) -> Void
+    ) {
+        Task {
+            do throws(RPCError) { completion(.success(try await StoredSettings(registry).change(change))) } catch {
+                completion(.failure(error))
+            }
+        }
+    }
+
     func findEnded(_ processes: [UInt64], _ completion: @escaping @Sendable (Set<UInt64>) -> Void) {
         Task { completion(await registry.ended(processes)) }
     }

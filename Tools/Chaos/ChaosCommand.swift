@@ -138,7 +138,7 @@ struct ChaosCommand: AsyncParsableCommand {
     }
 
     private func makeSetup(in directory: URL) async throws -> Setup {
-        let durability = disks && !notDurable ? ["--durability", "durable"] : []
+        let durability = disks ? ["--durability", notDurable ? "logged" : "durable"] : []
         return Setup(
             binary: binary,
             etcdBinary: etcdBinary,

@@ -38,7 +38,9 @@ struct Asker {
             return Request(method: .set, payload: SetRequest(key: hotKey, value: value).encoded())
         default:
             // A wrong token would take the permissions away.
-            let method = fuzzer.pick(Method.all.map(\.method).filter { !mayRead || $0 != .authenticate })
+            // Random settings would make the cluster refuse the requests that check it.
+            let methods = Method.all.map(\.method).filter { $0 != .changeSettings }
+            let method = fuzzer.pick(methods.filter { !mayRead || $0 != .authenticate })
             return Request(method: method, payload: fuzzer.payload(of: method))
         }
     }

@@ -32,7 +32,7 @@ def pause(value_bytes: int, has_disks: bool, report: Report, options: Namespace)
     admin = {node: f"127.0.0.1:{free_port()}" for node in NODES}
     stored, seconds, copied = options.mebibytes << 20, [], []
     with tempfile.TemporaryDirectory(prefix="shardkv-measure.") as folder:
-        disks = {"data_dir": {node: f"{folder}/{node}" for node in NODES}} if has_disks else {}
+        disks = {"data_dir": {node: f"{folder}/{node}" for node in NODES}, "durability": "logged"} if has_disks else {}
         with Cluster(3, in_a_ring(3, shards=6, replicas=3), admin_listen=admin, **disks) as cluster:
             keys = stored // (KEY_BYTES + value_bytes)
             cluster.routed().fill(keys=keys, value_bytes=value_bytes, depth=16)

@@ -128,7 +128,9 @@ def durable(report: Report, options: Namespace) -> None:
 def restart(report: Report, options: Namespace) -> None:
     """CPU seconds of a start, for each GB of memory. Valkey starts from its snapshot, which is its faster way."""
     with tempfile.TemporaryDirectory(prefix="shardkv-measure.") as folder, ExitStack() as stack:
-        cluster = stack.enter_context(Cluster(1, all_on("n1"), threads=1, data_dir=f"{folder}/data"))
+        cluster = stack.enter_context(
+            Cluster(1, all_on("n1"), threads=1, data_dir=f"{folder}/data", durability="logged")
+        )
         cluster.nodes["n1"].fill(depth=64, keys=options.keys)
         with serving("valkey", options=["--dir", folder]) as peer:
             peer.fill(depth=64, keys=options.keys)
@@ -163,7 +165,7 @@ def checkpoint(report: Report, options: Namespace) -> None:
     with ExitStack() as stack:
         data = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shardkv-measure.")), "data")
         admin = f"127.0.0.1:{free_port()}"
-        server = stack.enter_context(one_node(threads=0, data_dir=data, admin_listen=admin))
+        server = stack.enter_context(one_node(threads=0, data_dir=data, durability="logged", admin_listen=admin))
 
         def is_under_way() -> bool:
             """The manifest names the files of a checkpoint when it is complete."""

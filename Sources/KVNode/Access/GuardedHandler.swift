@@ -134,7 +134,7 @@ package final class GuardedHandler: RequestHandler {
     private func answer(_ request: RequestFrame, to output: OutputBuffer) {
         do throws(RPCError) {
             if let refusal = refusal(of: request) { throw refusal }
-            try ColdMethod.check(request, .small, handler.node.limits)
+            try ColdMethod.check(request, .small, handler.settings.storedLimits)
             try authenticate(AuthenticateRequest(decoding: request.payload), request.connection)
             handler.frames.response(request.requestID, AuthenticateResponse(), to: output)
         } catch {

@@ -40,7 +40,6 @@ final class NodeLog: Sendable {
     }
 
     let records: RecordLog
-    let isDurableByDefault: Bool
     /// Some records were missing on the disk at the start.
     let hasFoundLess: Bool
     let asideFolder: (any AsideFolder)?
@@ -74,11 +73,9 @@ final class NodeLog: Sendable {
         _ found: FoundRecords?,
         shardCount: Int,
         asideFolder: (any AsideFolder)?,
-        isDurableByDefault: Bool,
         now: MonotonicTime
     ) {
         self.records = records
-        self.isDurableByDefault = isDurableByDefault
         hasFoundLess = found.map { $0.disk.state != .whole } ?? false
         self.asideFolder = asideFolder
         appender = records.makeAppender()

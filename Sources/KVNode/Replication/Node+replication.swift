@@ -16,7 +16,10 @@ extension Node {
     // MARK: For the server's process
 
     /// What the registry holds, at first, or what changed in it.
-    package func registryChanged(_ entries: [RegistryEntry]) { step(.registry(entries)) }
+    package func registryChanged(_ entries: [RegistryEntry]) {
+        settings.take(entries)
+        step(.registry(entries))
+    }
 
     /// Runs the timers. Call it about every 50 ms.
     package func tick() {
@@ -125,7 +128,7 @@ extension Node {
                 self.step(.heartbeatEnded(node: name, sentAt: sentAt, result))
             }
         case .replace(let changes): environment.replace(changes) { self.step(.replaced($0)) }
-        case .readRegistry: environment.readRegistry { self.step(.registry($0)) }
+        case .readRegistry: environment.readRegistry { self.registryChanged($0) }
         case .findEnded(let processes):
             environment.findEnded(processes) { ended in
                 if !ended.isEmpty { self.step(.ended(ended)) }

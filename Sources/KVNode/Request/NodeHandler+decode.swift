@@ -33,8 +33,11 @@ extension NodeHandler {
             return locate(get.pointee.key.view) { .get(get, $0) }
         case .set, .replicateSet, .passOn:
             guard let set = decoder.set(request.payload) else { return .refused(.malformed) }
-            if set.pointee.value.len > limits.maxValueBytes {
-                return .refused(.longValue(bytes: set.pointee.value.len))
+            // A witness has accepted a Set that it passes on, perhaps under other limits, and its client may be done.
+            if request.method != .passOn {
+                let (limits, key, value) = (settings.limits, set.pointee.key.len, set.pointee.value.len)
+                if value > limits.maxValueBytes { return .refused(.longValue(bytes: value)) }
+                if key > limits.maxKeyBytes { return .refused(.longKey(bytes: key)) }
             }
             if set.pointee.ttl_ms < 0 { return .refused(.negativeTimeToLive(milliseconds: set.pointee.ttl_ms)) }
             return locate(set.pointee.key.view) { .set(set, $0) }
@@ -50,7 +53,7 @@ extension NodeHandler {
     @inline(__always)
     func locate(_ key: UnsafeRawBufferPointer, _ command: (Target) -> Command) -> Command {
         if key.isEmpty { return .refused(.emptyKey) }
-        if key.count > limits.maxKeyBytes { return .refused(.longKey(bytes: key.count)) }
+        if key.count > settings.storedLimits.maxKeyBytes { return .refused(.longKey(bytes: key.count)) }
         let place = KeyPlace(key, pool)
         let shard = routing.shard(of: key, fingerprint: place.fingerprint)
         guard let store = table.store(shard) else { return .refused(.notHosted(shard: shard)) }

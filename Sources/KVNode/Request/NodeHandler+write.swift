@@ -12,7 +12,9 @@ extension NodeHandler {
         var durability: DurabilityLevel
     }
 
-    var rules: RequestRules { RequestRules(limits: limits, routing: routing) }
+    var rules: RequestRules {
+        RequestRules(limits: settings.limits, storedKeyBytes: settings.storedLimits.maxKeyBytes, routing: routing)
+    }
 
     /// The usual Set reads nothing, so it goes from the request's bytes straight into the table.
     func set(_ set: UnsafePointer<Kv__SetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
@@ -72,7 +74,7 @@ extension NodeHandler {
     ) -> Refusal? {
         var write = Write(
             call: options.call,
-            isDurable: isDurable(options.durability),
+            isDurable: settings.isDurable(options.durability),
             isWitnessed: exchange.request.pointee.method == .passOn,
             isNamedHere: options.call.isNone
         )
@@ -86,7 +88,12 @@ extension NodeHandler {
                 let began = max(stream.settings.wall(at: context.now).milliseconds, stream.calls.floor &+ 1)
                 write.call = held.pointee.nameCall(of: shard, need, began: began)
             }
-            write.diskRefusal = diskRefusal(options.durability, exchange.request.pointee.method, in: stream)
+            write.diskRefusal = diskRefusal(
+                options.durability,
+                isDurable: write.isDurable,
+                exchange.request.pointee.method,
+                in: stream
+            )
             let execution = body(&stream, write, context)
             guard case .done(let version, let isRepeated) = execution else { return execution }
             guard write.isDurable || version > stream.acknowledged,
@@ -125,36 +132,33 @@ extension NodeHandler {
     private func replicate(_ set: PlainSet, _ options: Options, of shard: Int, _ exchange: Exchange) -> Refusal? {
         guard !options.call.isNone else { return .invalid(.notReplicable) }
         let (write, context) = (Write(call: options.call), context(exchange.now))
+        let (level, isDurable) = (options.durability, settings.isDurable(options.durability))
         let isTaken = withStream(shard) { stream in
-            guard !isDurable(options.durability), diskRefusal(options.durability, .set, in: stream) == nil,
-                !stream.awaitsSeveralKeys
+            guard !isDurable, diskRefusal(level, isDurable: false, .set, in: stream) == nil, !stream.awaitsSeveralKeys
             else { return false }
-            guard stream.role.isPrimary else { return stream.witness(set, as: write, view: options.view, context) }
+            guard stream.role.isPrimary else {
+                return stream.witness(set, as: write, level: level, view: options.view, context)
+            }
             guard options.view == stream.view, !stream.awaitsWrite(before: set),
                 case .done(let version, let isRepeated) = stream.execute(set, as: write, context)
             else { return false }
             return !isRepeated || version <= stream.acknowledged
         }
-        frames.response(exchange.id, ReplicateSetResponse(isTaken: isTaken), to: exchange.output)
+        let response = ReplicateSetResponse(isTaken: isTaken, isDurable: isDurable && level == .ofServer)
+        frames.response(exchange.id, response, to: exchange.output)
         return nil
     }
 
     // MARK: Disks
 
-    /// Whether an answer waits for the disks.
-    @inline(__always)
-    private func isDurable(_ level: DurabilityLevel) -> Bool {
-        switch level {
-        case .ofServer: isDurableByDefault
-        case .durable: true
-        case .logged, .memory: false
-        }
-    }
-
     /// Why the disks cannot give a write the level `logged` or `durable` now.
     @inline(__always)
-    private func diskRefusal(_ level: DurabilityLevel, _ method: Method, in stream: borrowing ShardStream) -> Refusal? {
-        let isDurable = isDurable(level)
+    private func diskRefusal(
+        _ level: DurabilityLevel,
+        isDurable: Bool,
+        _ method: Method,
+        in stream: borrowing ShardStream
+    ) -> Refusal? {
         if case .logged = level {} else if !isDurable { return nil }
         guard let log = node.log, stream.publication?.withoutDisk.isEmpty ?? true else {
             return .noDisk(shard: stream.shard)

@@ -15,10 +15,9 @@ package final class NodeHandler: RequestHandler {
     /// Copied from the node, to save each request an indirection.
     let table: ShardTable
     let pool: MemoryPool
-    let limits: Limits
+    let settings: NodeSettings
     let routing: KeyRouting
     let longestCall: UInt64
-    let isDurableByDefault: Bool
 
     let decoder = RequestDecoder()
     let commands = UnsafeMutablePointer<Command>.allocate(capacity: ServerConnection.batchLimit)
@@ -64,12 +63,11 @@ package final class NodeHandler: RequestHandler {
     init(node: Node, answers: any LateAnswers) {
         self.node = node
         self.answers = answers
-        (table, pool, limits, longestCall) = (node.table, node.pool, node.limits, node.times.longestCall)
+        (table, pool, settings, longestCall) = (node.table, node.pool, node.settings, node.times.longestCall)
         routing = node.cluster.routing
         (index, inbox) = node.inboxes.add(answers)
         loopBit = LoopSignals.bit(ofLoop: index)
         meter = node.info.makeMeter { [environment = node.environment] in environment.stopwatch }
-        isDurableByDefault = node.log?.isDurableByDefault ?? false
         // The log keeps its appenders.
         appender = node.log.map { .passUnretained($0.records.makeAppender()) }
         readSection = node.reclamation.makeReadSection()
@@ -147,7 +145,7 @@ package final class NodeHandler: RequestHandler {
     package func hello(connection: UInt64, now: MonotonicTime) -> Hello {
         var hello = Hello(
             serverTimeMilliseconds: now.milliseconds,
-            limits: node.limits,
+            limits: settings.limits,
             node: node.name,
             serverVersion: node.info.serverVersion,
             mapEpoch: node.mapEpoch,

@@ -55,9 +55,9 @@ enum Refusal: Error {
         case .unknownMethod: RPCError(.unimplemented, "this server knows no method \(method.name)")
         case .emptyKey: RPCError(.invalidArgument, "the key is empty")
         case .longKey(let bytes):
-            RPCError(.invalidArgument, "key too large: \(bytes) bytes (limit \(node.limits.maxKeyBytes))")
+            RPCError(.invalidArgument, "key too large: \(bytes) bytes (limit \(node.settings.limits.maxKeyBytes))")
         case .longValue(let bytes):
-            RPCError(.invalidArgument, "value too large: \(bytes) bytes (limit \(node.limits.maxValueBytes))")
+            RPCError(.invalidArgument, "value too large: \(bytes) bytes (limit \(node.settings.limits.maxValueBytes))")
         case .negativeTimeToLive(let milliseconds):
             RPCError(.invalidArgument, "a negative time to live: \(milliseconds) ms")
         case .invalid(let mistake): RPCError(.invalidArgument, mistake.rawValue)

@@ -36,7 +36,14 @@ struct WitnessedSets {
 
 extension ShardStream {
     /// S10: a replica other than the primary takes a replicated Set, or declines.
-    mutating func witness(_ set: PlainSet, as write: Write, view named: UInt64, _ context: StreamContext) -> Bool {
+    /// - Parameter level: as the client named it. Whichever primary executes the Set gives it that level.
+    mutating func witness(
+        _ set: PlainSet,
+        as write: Write,
+        level: DurabilityLevel,
+        view named: UInt64,
+        _ context: StreamContext
+    ) -> Bool {
         // Before the view's opening entry it may lack the floor that follows a loss, and its `last` is not above all
         // that earlier primaries wrote (S13).
         guard named == view && last.view == view || !keeps(.witnessView), publication?.isFirstMember == false,
@@ -57,7 +64,7 @@ extension ShardStream {
             ttlMilliseconds: set.ttlMilliseconds,
             view: view,
             call: write.call,
-            durability: .memory
+            durability: level
         )
         let passAt = context.now + WitnessedSets.waitMilliseconds
         witnessed.sets.append(.init(request: request, hash: set.place.hash, takenAt: context.now, passAt: passAt))
@@ -103,7 +110,8 @@ extension ShardStream {
                 request.value.withUnsafeBytes { value in
                     let place = KeyPlace(key, settings.pool)
                     let set = PlainSet(key: key, value: value, place: place, ttlMilliseconds: request.ttlMilliseconds)
-                    _ = execute(set, as: Write(call: request.call, isWitnessed: true), context)
+                    let isDurable = settings.cluster.isDurable(request.durability)
+                    _ = execute(set, as: Write(call: request.call, isDurable: isDurable, isWitnessed: true), context)
                 }
             }
         }

@@ -25,15 +25,19 @@ final class StreamSettings: Sendable {
     /// What the call tables of all shards may take together, and what they take.
     let maxCallBytes: Int
     let callBytes = Atomic(0)
-    /// The size at which a message between nodes ends, unless its only entry is larger.
-    let messageBytes: Int
-    /// The largest entry that fits into a message.
-    let maxEntryBytes: Int
+    let cluster: NodeSettings
     /// Follows the wall clock at each tick.
     let clockOffset = ClockOffset()
     let interests: Interests
 
-    init(pool: MemoryPool, log: NodeLog?, ablations: Ablations, seed: UInt64, routing: KeyRouting, limits: Limits) {
+    init(
+        pool: MemoryPool,
+        log: NodeLog?,
+        ablations: Ablations,
+        seed: UInt64,
+        routing: KeyRouting,
+        cluster: NodeSettings
+    ) {
         self.pool = pool
         interests = Interests(pool: pool)
         self.log = log
@@ -43,9 +47,14 @@ final class StreamSettings: Sendable {
         let quarter = pool.limitBytes == 0 ? 1 << 30 : pool.limitBytes / 4
         shareBytes = max(1 << 20, quarter / routing.shardCount)
         maxCallBytes = min(256 << 20, max(4 << 20, quarter))
-        maxEntryBytes = limits.maxPayloadBytes - 512
-        messageBytes = min(256 << 10, maxEntryBytes)
+        self.cluster = cluster
     }
+
+    /// The largest entry that fits into a message. A Touch of any stored value fits.
+    var maxEntryBytes: Int { cluster.maxResponseBytes - 512 }
+
+    /// The size at which a message between nodes ends, unless its only entry is larger.
+    var messageBytes: Int { min(256 << 10, maxEntryBytes) }
 
     func shard(of key: UnsafeRawBufferPointer) -> Int { routing.shard(of: key) }
 

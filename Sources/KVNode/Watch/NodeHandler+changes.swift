@@ -141,7 +141,7 @@ extension NodeHandler {
                 found.add(WatchResponse.Change(key: entry.key, version: entry.version, deleted: true))
             }
             found.needed = max(found.needed, entry.version, version ?? .none)
-            if found.bytes > limits.maxPayloadBytes { return false }
+            if found.bytes > settings.maxResponseBytes { return false }
         }
         found.cost += 200 * lookups
         found.next.since = found.hasMore ? through : max(through, stream.commit)
@@ -174,7 +174,7 @@ extension NodeHandler {
                 found.add(WatchResponse.Change(record, now: now))
                 return true
             }
-            if found.bytes <= limits.maxPayloadBytes { break }
+            if found.bytes <= settings.maxResponseBytes { break }
         }
         // After the records: a sweep raises the horizon before anybody can miss the tombstone.
         if !since.isNone, since < plan.store.horizon, !node.ablations.contains(.watchHorizon) { return .lost }

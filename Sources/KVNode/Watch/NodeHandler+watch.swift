@@ -49,7 +49,9 @@ extension NodeHandler {
     /// Checks a key or a prefix, and returns the shards that can have its keys.
     func shards(of key: [UInt8], isPrefix: Bool, for method: Method) throws(RPCError) -> ClosedRange<Int> {
         if key.isEmpty, !isPrefix { throw Refusal.emptyKey.error(method: method, node: node) }
-        if key.count > limits.maxKeyBytes { throw Refusal.longKey(bytes: key.count).error(method: method, node: node) }
+        if key.count > settings.storedLimits.maxKeyBytes {
+            throw Refusal.longKey(bytes: key.count).error(method: method, node: node)
+        }
         return key.withUnsafeBytes { key in
             guard !isPrefix || routing.hashTags && KeyRouting.tag(of: key) != nil else { return 1...table.shardCount }
             let shard = routing.shard(of: key)

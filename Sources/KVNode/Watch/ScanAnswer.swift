@@ -163,7 +163,7 @@ final class ScanAnswer: LongAnswer {
             }
             let isEmpty = bytes == 0
             let size = output.count - start! + added + Self.itemBytes * part.items.count + 128
-            guard size <= handler.limits.maxPayloadBytes || isEmpty && maxBytes == 1 else {
+            guard size <= handler.settings.maxResponseBytes || isEmpty && maxBytes == 1 else {
                 if isEmpty { continue } else { return false }
             }
             // The repeated fields of messages that follow each other are put together.

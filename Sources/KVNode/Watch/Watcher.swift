@@ -181,7 +181,7 @@ final class Watcher: Waiter {
         let isHeard = now >= poll.graceEnd || !parts.contains { !$0.isHeard && $0.state != .idle }
         guard hasBegun, isHeard, hasChanges || now >= poll.waitEnd else { return false }
         var (response, bytes) = (WatchResponse(), 0)
-        let limit = min(Self.maxBytes, node.limits.maxPayloadBytes - 64 * parts.count)
+        let limit = min(Self.maxBytes, node.settings.maxResponseBytes - 64 * parts.count)
         batches.removeAll { batch in
             guard batch.hold == nil, bytes == 0 || bytes + batch.bytes <= limit else { return false }
             response.changes += batch.changes

@@ -30,15 +30,19 @@ extension Method {
 
 /// What a server demands of the parts of a request.
 struct RequestRules {
+    /// The limits of new values and their keys.
     let limits: Limits
+    /// The longest key that may have a value from before a limit was lowered.
+    let storedKeyBytes: Int
     let routing: KeyRouting
 
-    func check(key: [UInt8], value: [UInt8] = [], ttlMilliseconds: Int64 = 0, condition: WriteCondition? = nil)
+    /// - Parameter value: what the request stores under the key; nil = it stores no new value.
+    func check(key: [UInt8], value: [UInt8]? = nil, ttlMilliseconds: Int64 = 0, condition: WriteCondition? = nil)
         throws(Refusal)
     {
         if key.isEmpty { throw .emptyKey }
-        if key.count > limits.maxKeyBytes { throw .longKey(bytes: key.count) }
-        if value.count > limits.maxValueBytes { throw .longValue(bytes: value.count) }
+        if key.count > (value == nil ? storedKeyBytes : limits.maxKeyBytes) { throw .longKey(bytes: key.count) }
+        if let value, value.count > limits.maxValueBytes { throw .longValue(bytes: value.count) }
         if ttlMilliseconds < 0 { throw .negativeTimeToLive(milliseconds: ttlMilliseconds) }
         guard let condition else { return }
         switch condition.test {
@@ -105,7 +109,9 @@ extension TouchRequest: KeyOperation {
 }
 
 extension IncrementRequest: KeyOperation {
-    func check(_ rules: RequestRules) throws(Refusal) { try rules.check(key: key, ttlMilliseconds: ttlMilliseconds) }
+    func check(_ rules: RequestRules) throws(Refusal) {
+        try rules.check(key: key, value: [], ttlMilliseconds: ttlMilliseconds)
+    }
 
     func run(in draft: inout Draft) throws(Refusal) -> MutationResponse {
         let index = draft.find(key)

@@ -103,6 +103,7 @@ struct ClientOptions: ParsableArguments {
             var configuration = ShardKVClient.Configuration(shardMap: source)
             configuration.tls = security.tlsOptions
             configuration.token = token
+            configuration.note = { StandardStream.note("note: \($0)") }
             configure(&configuration)
             return try ShardKVClient(configuration: configuration, logger: logger)
         } catch { throw CommandFailure(error) }

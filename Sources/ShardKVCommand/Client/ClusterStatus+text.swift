@@ -19,6 +19,7 @@ extension ClusterStatus {
             guard node.isSilent, case .failure(let failure) = node.answer else { return nil }
             return "\(node.name): \(failure.message)"
         }
+        if let settings { details.append(settings.rows.map { $0.joined(separator: " ") }.joined(separator: ", ")) }
         if let registry = statuses.first(where: { !$0.registry.isEmpty })?.registry {
             details.append("registry \(registry)")
         }

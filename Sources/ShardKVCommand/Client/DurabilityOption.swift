@@ -11,7 +11,7 @@ struct DurabilityOption: ParsableArguments {
         help: ArgumentHelp(
             """
             When a write must be on the disks of all replicas: "memory" = never; "logged" = within a second; \
-            "durable" = before it returns. (default: the servers' level)
+            "durable" = before it returns. (default: the cluster's level)
             """,
             valueName: "level"
         )

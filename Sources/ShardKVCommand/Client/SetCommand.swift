@@ -49,7 +49,7 @@ struct SetCommand: AsyncParsableCommand {
     @Flag(help: "Print the new version, as a line on standard error: 'version …'.")
     var showVersion = false
 
-    @Flag(help: "Send the Set to all replicas at once. That saves a round trip, and helps only between zones.")
+    @Flag(help: "Send the Set to all replicas at once. That saves a round trip between zones, unless it is durable.")
     var replicate = false
 
     @OptionGroup var durability: DurabilityOption
@@ -60,9 +60,9 @@ struct SetCommand: AsyncParsableCommand {
         if ifAbsent, conditions.condition != .none {
             throw ValidationError("Give either --if-absent or another condition")
         }
-        if replicate, !isPlain || durability.level == .durable || options.node != nil {
+        if replicate, !isPlain || options.node != nil {
             throw ValidationError(
-                "--replicate does not go with a condition, --keep-ttl, --get, --show-version, --durability durable or --node"
+                "--replicate does not go with a condition, --keep-ttl, --get, --show-version or --node"
             )
         }
         for word in ttlMilliseconds where word.hasPrefix("-") && Int64(word) == nil {

@@ -1,6 +1,7 @@
 import ArgumentParser
 import KVCore
 import KVEventLoop
+import KVRegistry
 import KVSharding
 import ShardKVServer
 
@@ -62,6 +63,7 @@ struct InitCommand: AsyncParsableCommand {
     var shards: Int?
 
     @OptionGroup var values: PolicyValues
+    @OptionGroup(title: "Settings (later: shardkv settings)") var settings: SettingsOptions
     @OptionGroup var registry: RegistryOptions
 
     func validate() throws {
@@ -76,8 +78,11 @@ struct InitCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
+        let cluster = try OperatedCluster(registry)
+        // Before the policy, which lets the waiting servers start.
+        try await prepareSettings(of: cluster)
         var headline = ""
-        let policy = try await OperatedCluster(registry).changePolicy { record throws(CommandFailure) in
+        let policy = try await cluster.changePolicy { record throws(CommandFailure) in
             if let policy = record.policy, record.map != nil {
                 headline = "the cluster exists, and nothing was changed; shardkv policy changes it"
                 return policy
@@ -97,6 +102,17 @@ struct InitCommand: AsyncParsableCommand {
             return policy
         }
         try StandardStream.output.write("\(headline)\n\(policy.text)")
+    }
+
+    private func prepareSettings(of cluster: OperatedCluster) async throws(CommandFailure) {
+        let existing: ClusterSettings?
+        do throws(RegistryError) {
+            existing = try await StoredSettings(cluster.registry).prepare(settings.change)
+        } catch { throw CommandFailure(error.message) }
+        guard let ignored = existing.map(settings.change.differing(from:)), !ignored.isEmpty else { return }
+        StandardStream.note(
+            "note: the cluster has its settings already; to change them, run: shardkv settings \(ignored.options)"
+        )
     }
 }
 

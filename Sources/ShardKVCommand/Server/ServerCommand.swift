@@ -3,6 +3,7 @@ import Glibc
 import KVCore
 import KVRegistry
 import KVEventLoop
+import KVSharding
 public import Logging
 import ShardKV
 import ShardKVServer
@@ -104,12 +105,6 @@ struct ServerCommand: AsyncParsableCommand {
     )
     var minClientRate = ByteSize(bytes: ServerConfiguration.defaultLeastBytesPerSecond)
 
-    @Option(parsing: .unconditional, help: "The longest key.")
-    var maxKeyBytes = ByteSize(bytes: Limits.defaultMaxKeyBytes)
-
-    @Option(parsing: .unconditional, help: "The largest value.")
-    var maxValueBytes = ByteSize(bytes: Limits.defaultMaxValueBytes)
-
     @Option(help: "How long SIGTERM waits until other nodes have this one's shards.")
     var drainTimeout: Duration = .seconds(10)
 
@@ -130,16 +125,7 @@ struct ServerCommand: AsyncParsableCommand {
     )
     var dataDir: String?
 
-    @Option(
-        help: ArgumentHelp(
-            """
-            The level of writes that name none: "memory" = on no disk, the level without --data-dir; "logged" = on \
-            the disks within a second, the default with it; "durable" = on the disks before they are answered.
-            """,
-            valueName: "level"
-        )
-    )
-    var durability: WriteOptions.Durability?
+    @OptionGroup(title: "Settings of a new cluster (later: shardkv settings)") var settings: SettingsOptions
 
     @Option(help: "Answer /healthz, /readyz and /metrics (Prometheus) over HTTP at this HOST:PORT.")
     var adminListen: ListenAddress?
@@ -160,23 +146,9 @@ struct ServerCommand: AsyncParsableCommand {
         }
         if !(1...256).contains(threads) { throw ValidationError("--threads must be 1…256") }
         if maxWait < .zero { throw ValidationError("--max-wait must not be negative") }
-        if maxKeyBytes.bytes < 1 { throw ValidationError("--max-key-bytes must be above 0") }
-        let largest = Limits.largestPayloadBytes
-        guard maxKeyBytes.bytes <= largest, maxValueBytes.bytes <= largest, limits.maxPayloadBytes <= largest else {
-            throw ValidationError(
-                """
-                --max-value-bytes and --max-key-bytes are too large: with 1 KiB they make up a request (limit \
-                \(ByteSize(bytes: largest)))
-                """
-            )
-        }
         if let maxConnections, maxConnections < 1 { throw ValidationError("--max-connections must be above 0") }
         if let maxConnectionMemory, maxMemory.bytes > 0, maxConnectionMemory.bytes >= maxMemory.bytes {
             throw ValidationError("--max-connection-memory must be below --max-memory, of which it is a part")
-        }
-        if let durability, (durability == .memory) != (dataDir == nil) {
-            let remedy = durability == .memory ? "keeps nothing on disk: leave out --data-dir" : "needs --data-dir DIR"
-            throw ValidationError("--durability \(durability) \(remedy)")
         }
         if drainTimeout < .zero { throw ValidationError("--drain-timeout must not be negative") }
     }
@@ -184,7 +156,7 @@ struct ServerCommand: AsyncParsableCommand {
     func run() async throws {
         let log = LogQueue.standardError
         defer { log.flush() }
-        do { try await withCluster().serve(log) } catch {
+        do { try await withCluster().serve(log, beginsAnew: isSingleNode && dataDir == nil) } catch {
             // The last line takes the way of all others, so a reader that hangs cannot keep the process alive.
             let failure = error as? CommandFailure ?? CommandFailure("\(error)")
             log.write(failure.line + "\n")
@@ -192,7 +164,7 @@ struct ServerCommand: AsyncParsableCommand {
         }
     }
 
-    private func serve(_ log: LogQueue) async throws {
+    private func serve(_ log: LogQueue, beginsAnew: Bool) async throws {
         let signals = ServerSignals()
         var logger = Logger(label: node) { StreamLogHandler(label: $0, stream: log) }
         logger.logLevel = logLevel
@@ -200,7 +172,7 @@ struct ServerCommand: AsyncParsableCommand {
         warnOfOpenFiles(logger)
         var admin: AdminServer?
         if let adminListen { admin = try await AdminServer.start(at: adminListen, logger: logger) }
-        let server = try await NodeServer.start(configuration(), logger: logger)
+        let server = try await NodeServer.start(configuration(beginsAnew: beginsAnew), logger: logger)
         admin?.show(server)
         try await server.run(signals)
     }
@@ -221,15 +193,7 @@ struct ServerCommand: AsyncParsableCommand {
 }
 
 extension ServerCommand {
-    private var limits: Limits { Limits(maxKeyBytes: maxKeyBytes.bytes, maxValueBytes: maxValueBytes.bytes) }
-
-    private var connectionBytes: Int {
-        if let maxConnectionMemory { return maxConnectionMemory.bytes }
-        if maxMemory.bytes == 0 { return ServerConfiguration.defaultMemoryBudgetBytes }
-        return min(max(maxMemory.bytes / 8, limits.maxPayloadBytes), maxMemory.bytes / 2)
-    }
-
-    private func configuration() throws -> NodeServer.Configuration {
+    private func configuration(beginsAnew: Bool) throws -> NodeServer.Configuration {
         var server = NodeServer.Configuration(
             shardMapPath: shardmap,
             node: node,
@@ -244,17 +208,16 @@ extension ServerCommand {
         server.zone = zone
         server.grpcListen = grpcListen
         server.fileSecret = try secret.read()
-        server.loops = ServerConfiguration(listeners: [], threadCount: threads, limits: limits)
-        server.limits = limits
+        server.loops = ServerConfiguration(listeners: [], threadCount: threads)
         server.loops.maxWaitMilliseconds = UInt64(maxWait / .milliseconds(1))
-        server.loops.memoryBudgetBytes = connectionBytes
         server.loops.maxConnections = maxConnections ?? OpenFileLimit.maxConnections
         server.loops.leastBytesPerSecond = minClientRate.bytes
-        server.maxRecordBytes = maxMemory.bytes == 0 ? 0 : maxMemory.bytes - connectionBytes
+        server.memory = MemoryBudget(totalBytes: maxMemory.bytes, connectionBytes: maxConnectionMemory?.bytes)
         server.drainTimeout = drainTimeout
         server.copyOptions.bytesPerSecond = copyRate.bytes
         server.dataDirectory = dataDir
-        server.isDurableByDefault = durability == .durable
+        server.settings = settings.change
+        server.beginsAnew = beginsAnew
         #if ABLATIONS
             server.ablations = Ablations(unsafeOff)
         #endif

@@ -110,8 +110,8 @@ struct StressCommand: AsyncParsableCommand {
         if let valueBytes, valueBytes.bytes > Self.maxValueBytes {
             throw ValidationError("--value-bytes must be at most 1GiB, which is the most that a server takes")
         }
-        if replicate, durability.level == .durable || options.node != nil {
-            throw ValidationError("--replicate does not go with --durability durable or --node")
+        if replicate, options.node != nil {
+            throw ValidationError("--replicate does not go with --node")
         }
         guard duration > .zero else { throw ValidationError("--duration must be above 0") }
         guard (1...10_000_000).contains(numKeys) else { throw ValidationError("--num-keys must be 1 to 10000000") }

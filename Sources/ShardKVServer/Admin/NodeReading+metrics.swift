@@ -17,6 +17,7 @@ extension NodeReading {
         text.add("shardkv_uptime_seconds", "Time since the start.", Double(status.uptimeMilliseconds) / 1000)
         text.add("shardkv_ready", "1 = /readyz answers 200.", readiness.isReady ? 1 : 0)
         Self.add(problems, to: &text)
+        if let settings = status.settings { Self.add(settings, to: &text) }
         addCertificates(to: &text)
         text.add("shardkv_connections", "Open connections of clients and nodes.", Double(connectionCount))
         text.add(
@@ -50,6 +51,15 @@ extension NodeReading {
             let labels = zip(["kind", "severity", "nodes"], values).map { (name: $0, value: $1) }
             text.sample("shardkv_problem", labels, value: Double(group.count))
         }
+    }
+
+    private static func add(_ settings: SettingsReport, to text: inout MetricsText) {
+        let levels = ClusterSettings.Durability.allCases.map { level -> (label: String, value: Double) in
+            (level.rawValue, level == settings.durability.setting ? 1 : 0)
+        }
+        text.add("shardkv_durability", "1 = the cluster's durability level.", by: "level", levels)
+        text.add("shardkv_key_limit_bytes", "The longest key of a new write.", Double(settings.maxKeyBytes))
+        text.add("shardkv_value_limit_bytes", "The largest value of a new write.", Double(settings.maxValueBytes))
     }
 
     private func addCertificates(to text: inout MetricsText) {

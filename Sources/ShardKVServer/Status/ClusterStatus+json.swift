@@ -1,16 +1,17 @@
 import KVNode
 import KVSharding
-import KVWire
+package import KVWire
 
 extension ClusterStatus {
-    /// `{"ready": …, "problems": […], "obstacles": […], "nodes": […], "shards": […]}`. A node that did not answer has
-    /// an `error` instead of its numbers.
+    /// `{"ready": …, "problems": […], "obstacles": […], "settings": {…}, "nodes": […], "shards": […]}`. A node that did
+    /// not answer has an `error` instead of its numbers.
     package var json: JSON {
         let (problems, obstacles, views) = (problems, obstacles, newestViews)
         return .object([
             ("ready", .boolean(obstacles.isEmpty && problems.allSatisfy { $0.severity == .notice })),
             ("problems", .array(problems.map(Self.json))),
             ("obstacles", Self.json(obstacles)),
+            ("settings", settings?.json ?? .null),
             ("nodes", .array(nodes.map { Self.json($0, zone: map.zone(of: $0.name) ?? "") })),
             ("shards", .array(map.shards.map { json($0, views[$0]) })),
         ])
@@ -122,5 +123,15 @@ extension ClusterStatus {
         }
         if shard.state == .waiting { members.append(("awaited", .array(shard.awaited.map(JSON.string)))) }
         return .object(members)
+    }
+}
+
+extension SettingsReport {
+    package var json: JSON {
+        .object([
+            ("durability", .string(levelName)),
+            ("max_key_bytes", .count(maxKeyBytes)),
+            ("max_value_bytes", .count(maxValueBytes)),
+        ])
     }
 }

@@ -48,6 +48,9 @@ package struct ClusterStatus: Sendable {
     /// The statuses of the nodes that gave one.
     package var statuses: [GetStatusResponse] { nodes.compactMap(\.status) }
 
+    /// The newest settings that a node knows; nil = no node answered.
+    package var settings: SettingsReport? { statuses.compactMap(\.settings).max { $0.revision < $1.revision } }
+
     /// Another node hears from a node that did not answer. That one may have failed just now, so the caller should ask
     /// the others again after `noticeMilliseconds`.
     package var isContradictory: Bool { nodes.contains { $0.isSilent && witness(of: $0.name) != nil } }

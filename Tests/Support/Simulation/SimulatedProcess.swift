@@ -63,7 +63,7 @@ package final class SimulatedProcess {
             name: name,
             process: number,
             cluster: cluster,
-            limits: Limits(),
+            settings: ClusterSettings(durability: isDurableByDefault ? .durable : data == nil ? .memory : .logged),
             pool: pool,
             serverVersion: "simulated",
             times: times,
@@ -72,7 +72,6 @@ package final class SimulatedProcess {
             log: data?.log,
             found: data?.found,
             asideFolder: asideFolder,
-            isDurableByDefault: isDurableByDefault,
             environment: environment,
             report: report
         )

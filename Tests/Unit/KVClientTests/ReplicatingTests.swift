@@ -90,6 +90,27 @@ import Testing
         #expect(cluster.network.offers.isEmpty)
     }
 
+    @Test func aDurableClusterGetsOneOfferNowAndThen() throws {
+        let cluster = try cluster()
+        func offers(of sets: Int) throws -> Int {
+            let before = cluster.network.offers.count(where: { $0.node == "n1" })
+            for _ in 0..<sets { try cluster.set("v") }
+            return cluster.network.offers.count(where: { $0.node == "n1" }) - before
+        }
+        cluster.network.setDurable(true)
+        #expect(try offers(of: 3) == 1)
+        cluster.world.pass(milliseconds: ReplicatedSets.probeMilliseconds)
+        #expect(try offers(of: 3) == 1)
+        #expect(cluster.network.sets.map(\.durability) == Array(repeating: .ofServer, count: 6))
+
+        try cluster.write(SetRequest(key: [1], value: [], durability: .logged))
+        #expect(try cluster.network.sets.count == 6 && offers(of: 1) == 0)
+
+        cluster.network.setDurable(false)
+        cluster.world.pass(milliseconds: ReplicatedSets.probeMilliseconds)
+        #expect(try offers(of: 3) == 3)
+    }
+
     /// A witness may still pass its copy on.
     @Test func aRefusalAfterAnOfferLeavesTheCallInDoubt() throws {
         let cluster = try cluster()

@@ -50,6 +50,7 @@ final class TestNetwork: ClusterSender {
         var newestVersion = Version.none
         /// Calls that began at this time or before are too old.
         var floor: UInt64 = 0
+        var isDurable = false
         var forwards = true
     }
 
@@ -82,6 +83,9 @@ final class TestNetwork: ClusterSender {
 
     /// From now on these nodes know this view.
     func tell(_ view: View, to nodes: String...) { state.withLock { for node in nodes { $0.views[node] = view } } }
+
+    /// Whether the cluster's level is durable.
+    func setDurable(_ isDurable: Bool) { state.withLock { $0.isDurable = isDurable } }
 
     /// What nodes answer to GetShardMap.
     func tell(_ map: ShardMap, epoch: UInt64 = 1, views: [View] = []) {
@@ -213,9 +217,10 @@ final class TestNetwork: ClusterSender {
             response = execute(request)
         case let request as ReplicateSetRequest:
             let view = state.withLock { $0.views[node] }
-            let isTaken = view?.number == request.set.view
+            let isDurable = request.set.durability == .ofServer && state.withLock { $0.isDurable }
+            let isTaken = view?.number == request.set.view && !isDurable
             if isTaken, view?.members.first?.node == node { _ = execute(request.set) }
-            response = ReplicateSetResponse(isTaken: isTaken)
+            response = ReplicateSetResponse(isTaken: isTaken, isDurable: isDurable)
         case let request as GetViewRequest:
             response = state.withLock { $0.views[node] } ?? View(shard: request.shard, number: 0, members: [])
         case is WatchRequest: response = WatchResponse(cursor: Array(node.utf8))

@@ -44,15 +44,14 @@ final class Server {
             name: name ?? "n1",
             process: name.map { UInt64($0.utf8.last!) } ?? 42,
             cluster: ClusterIdentity(name: "test", shardCount: shardCount, secret: "secret"),
-            limits: limits,
+            settings: ClusterSettings(durability: durableLog == nil ? .memory : .durable, limits: limits),
             pool: MemoryPool(limitBytes: memoryLimitBytes, hashSeed: 7),
             serverVersion: "test",
             log: durableLog,
-            isDurableByDefault: durableLog != nil,
             environment: world
         )
         handler = node.makeHandler(answers: world)
-        connection = ServerConnection(limits: limits, number: 1)
+        connection = ServerConnection(limit: node.settings.requestLimit, number: 1)
         let hello = exchange(Preface.bytes)
         precondition(hello.count == 1, "a server says HELLO")
         if name != nil { return }
@@ -72,6 +71,14 @@ final class Server {
             uniqueKeysWithValues: (1...shardCount).map { ($0, owned.contains($0) ? ["n1"] : isDropped ? [] : ["n2"]) }
         )
         return try! ShardMap(numShards: shardCount, nodes: nodes, members: members)
+    }
+
+    /// Changes the settings in this node's registry, and lets the node read them.
+    func change(_ change: SettingsChange) {
+        let revision = world.entries.first { $0.key == ClusterSettings.key }?.revision ?? 0
+        let value = node.settings.value.applying(change).json
+        world.write([RegistryChange(key: ClusterSettings.key, expected: revision, value: value)])
+        node.settings.take(world.entries)
     }
 
     /// A key of a shard.

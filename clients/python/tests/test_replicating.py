@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from fakes import Answer, FakeCluster, Refusal, always, patient, then_store
+from fakes import Answer, FakeCluster, Refusal, Request, always, patient, then_store
 
-from shardkv import Client, IndeterminateWriteError, Reason, StatusCode
+from shardkv import Client, IndeterminateWriteError, Reason, StatusCode, kv_pb2, replicated_sets
 from shardkv.frames import Method
 
 REPLICATING = patient(replicate=True)
@@ -70,3 +70,37 @@ async def test_other_writes_go_to_the_primary_alone(cluster: FakeCluster) -> Non
         await client.get_and_set("key", "e")
         assert await client.delete("key")
     assert not cluster.requests(Method.REPLICATE_SET)
+
+
+async def test_a_durable_cluster_gets_one_offer_now_and_then(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    now, is_durable = 0.0, True
+    monkeypatch.setattr(replicated_sets, "monotonic", lambda: now)
+
+    async def answer(request: Request) -> Answer:
+        if is_durable and request.method is Method.REPLICATE_SET and request.message.durability == kv_pb2.OF_SERVER:
+            return kv_pb2.ReplicateSetResponse(durable=True).SerializeToString()
+        return await cluster[request.node].store(request)
+
+    async with cluster, cluster.client(options=REPLICATING) as client:
+        await cluster.connect(client)
+        client._session.link().learn(cluster.serve(*cluster.nodes))
+        for node in cluster.nodes.values():
+            node.script = answer
+
+        async def offers() -> int:
+            before = len(cluster["n1"].calls(Method.REPLICATE_SET))
+            for _ in range(3):
+                await client.set("key", "value")
+            return len(cluster["n1"].calls(Method.REPLICATE_SET)) - before
+
+        assert await offers() == 1
+        assert await client.set("key", "value", durability="logged") == 0
+        assert await offers() == 0
+        now += replicated_sets.PROBE_SECONDS
+        assert await offers() == 1
+        assert {request.message.durability for request in cluster.requests(Method.SET)} == {kv_pb2.OF_SERVER}
+        now, is_durable = now + replicated_sets.PROBE_SECONDS, False
+        assert await offers() == 3
+    assert caplog.text.count("saves no round trip") == 1

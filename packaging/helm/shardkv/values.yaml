@@ -25,7 +25,8 @@ storageClass: ""
 # metadata.labels['topology.kubernetes.io/zone'].
 zoneField: spec.nodeName
 clusterDomain: cluster.local
-# More options for shardkv server, such as --durability=durable.
+# More options for shardkv server, such as --threads=2. Writes are durable by default. --durability and the size limits
+# count only for a new cluster: later, run shardkv settings.
 options: []
 
 # etcd://HOST:PORT,… of your own etcd. Empty = the chart runs three members.

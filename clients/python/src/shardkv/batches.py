@@ -224,7 +224,7 @@ class WriteBatch(Batch[kv_pb2.WriteResponse]):
         sample = requests[next(iter(requests))]
         super().__init__(link, METHODS[type(sample)], kv_pb2.WriteResponse, timeout)
         self._requests = requests
-        self._is_replicated = is_replicated(link.cluster.options, sample)
+        self._is_replicated = is_replicated(link, sample)
 
     def _rounds(self) -> Iterator[list[bytes]]:
         keys: list[bytes] = []

@@ -12,6 +12,7 @@ from .errors import ClientClosedError, ShardKVError
 from .health import NodeHealth
 from .identity import ClusterIdentity
 from .options import Options
+from .replicated_sets import ReplicatedSets
 from .retries import RetryBudget
 from .routing import Route, Routing
 from .shard_map import Address, ShardMap, address_of
@@ -38,6 +39,7 @@ class Cluster:
         """A map that a server told. It shows how the servers find a key's shard."""
         self.ask_for_map_at = 0.0
         """When a replicating client may ask for `servers_map` again."""
+        self.replicated_sets = ReplicatedSets()
         self._routing: Routing | None = None
         self._seeds: Mapping[str, Address] = {}
         self._learned: dict[str, Address] = {}

@@ -43,7 +43,6 @@ class Method(enum.IntEnum):
     LOCK = 0x000E
     SCAN = 0x000F
     WATCH = 0x0010
-    CHANGE_SETTINGS = 0x0011
 
 
 class Frame(NamedTuple):

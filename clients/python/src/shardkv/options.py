@@ -22,10 +22,11 @@ class Options:
     """How long a call waits for one replica before it turns to others."""
     connect_timeout: float = 1.0
     durability: Durability | None = None
-    """Of all writes that name no level; None = the servers' level."""
+    """Of all writes that name no level; None = the cluster's level."""
     replicate: bool = False
     """Sends each Set that has no condition and is not durable to all replicas at once, and `set` then returns 0 in
-    place of its version. It saves a round trip between replicas in different zones; elsewhere it only costs CPU."""
+    place of its version. It saves a round trip between replicas in different zones; elsewhere it only costs CPU.
+    Durable Sets go through the primary, which the client logs once."""
     hedge_after: float | None = None
     """When a read also asks the next replica, if the first has not answered; None = never."""
     retry_ratio: float = 0.1

@@ -12,7 +12,6 @@ from .connection import Answer
 from .errors import ShardMapError
 from .frames import Method
 from .links import Link
-from .options import Options
 from .replica_errors import ReplicaError, decoded
 from .retries import retry_wait
 from .routing import NO_VIEW, Route
@@ -230,7 +229,9 @@ class ReplicatedSet(RunningWrite):
         if attempt not in self._copies:
             return super()._answered(attempt, payload)
         was_in_doubt, self._is_in_doubt = self._is_in_doubt, True
-        if decoded(kv_pb2.ReplicateSetResponse, payload).taken:
+        response = decoded(kv_pb2.ReplicateSetResponse, payload)
+        self._cluster.replicated_sets.learn(self._request.durability, response)
+        if response.taken:
             self._taken += 1
         else:
             self._is_in_doubt = was_in_doubt  # a replica that declines keeps no copy
@@ -245,17 +246,17 @@ class ReplicatedSet(RunningWrite):
         self._copies_end = 0.0
 
 
-def is_replicated(options: Options, request: WriteRequest) -> bool:
-    """Whether `Options.replicate` applies."""
-    if not options.replicate or not isinstance(request, kv_pb2.SetRequest):
+def is_replicated(link: Link, request: WriteRequest) -> bool:
+    """Whether `Options.replicate` applies now."""
+    cluster = link.cluster
+    if not cluster.options.replicate or not isinstance(request, kv_pb2.SetRequest):
         return False
-    is_plain = not (request.HasField("condition") or request.with_old_value or request.keep_ttl)
-    return is_plain and request.durability != kv_pb2.DURABLE
+    return cluster.replicated_sets.applies_to(request)
 
 
 def running_write(link: Link, route: Route, request: WriteRequest, deadline: float) -> RunningWrite:
     """Of the link's own series."""
-    if is_replicated(link.cluster.options, request):
-        assert isinstance(request, kv_pb2.SetRequest)
+    cluster = link.cluster
+    if cluster.options.replicate and isinstance(request, kv_pb2.SetRequest) and cluster.replicated_sets.admit(request):
         return ReplicatedSet(link, route, request, link.series[route.shard], deadline)
     return RunningWrite(link, route, request, link.series[route.shard], deadline)

@@ -1,0 +1,50 @@
+import KVCore
+package import KVSharding
+package import KVWire
+
+extension DurabilityLevel {
+    fileprivate init(setting: ClusterSettings.Durability?) {
+        switch setting {
+        case nil: self = .ofServer
+        case .memory: self = .memory
+        case .logged: self = .logged
+        case .durable: self = .durable
+        }
+    }
+
+    /// Nil = it names no level.
+    package var setting: ClusterSettings.Durability? {
+        ClusterSettings.Durability.allCases.first { DurabilityLevel(setting: $0) == self }
+    }
+}
+
+extension SettingsReport {
+    package init(_ settings: ClusterSettings, revision: UInt64) {
+        self.init(
+            durability: DurabilityLevel(setting: settings.durability),
+            maxKeyBytes: settings.limits.maxKeyBytes,
+            maxValueBytes: settings.limits.maxValueBytes,
+            revision: revision
+        )
+    }
+
+    package var levelName: String { durability.setting?.rawValue ?? "unknown" }
+}
+
+extension ChangeSettingsRequest {
+    package init(change: SettingsChange) {
+        self.init(
+            durability: DurabilityLevel(setting: change.durability),
+            maxKeyBytes: change.maxKeyBytes ?? 0,
+            maxValueBytes: change.maxValueBytes ?? 0
+        )
+    }
+
+    var change: SettingsChange {
+        SettingsChange(
+            durability: durability.setting,
+            maxKeyBytes: maxKeyBytes == 0 ? nil : maxKeyBytes,
+            maxValueBytes: maxValueBytes == 0 ? nil : maxValueBytes
+        )
+    }
+}

@@ -1,0 +1,99 @@
+import KVCore
+import KVRegistry
+package import KVSharding
+package import KVWire
+import Synchronization
+
+/// The cluster's settings as this node last read them from the registry. Any thread reads a setting without a lock.
+package final class NodeSettings: Sendable {
+    private struct Known {
+        var value: ClusterSettings
+        var revision: UInt64 = 0
+        var fault: String?
+    }
+
+    /// The largest request of a client. It leaves room for a stored key that exceeds a lowered limit.
+    package let requestLimit = RequestLimit(bytes: 0)
+
+    private let known: Mutex<Known>
+    /// The index of the durability level, from the weakest.
+    private let level = Atomic<UInt8>(0)
+    private let maxKeyBytes = Atomic(0)
+    private let maxValueBytes = Atomic(0)
+    private let storedKeyBytes = Atomic(0)
+    private let storedValueBytes = Atomic(0)
+
+    init(_ value: ClusterSettings) {
+        known = Mutex(Known(value: value))
+        publish(value)
+    }
+
+    /// The level of writes that name none.
+    @inline(__always)
+    package var durability: ClusterSettings.Durability {
+        switch level.load(ordering: .relaxed) {
+        case 0: .memory
+        case 1: .logged
+        default: .durable
+        }
+    }
+
+    /// The limits of new writes.
+    @inline(__always)
+    var limits: Limits {
+        Limits(maxKeyBytes: maxKeyBytes.load(ordering: .relaxed), maxValueBytes: maxValueBytes.load(ordering: .relaxed))
+    }
+
+    /// No stored key or value exceeds these limits.
+    @inline(__always)
+    var storedLimits: Limits {
+        Limits(
+            maxKeyBytes: storedKeyBytes.load(ordering: .relaxed),
+            maxValueBytes: storedValueBytes.load(ordering: .relaxed)
+        )
+    }
+
+    /// The largest response or message. Any stored record fits into it.
+    var maxResponseBytes: Int { min(storedLimits.maxPayloadBytes, Limits.largestPayloadBytes) }
+
+    package var value: ClusterSettings { known.withLock { $0.value } }
+
+    /// Why the registry's newest value is not in force; nil = it is.
+    package var fault: String? { known.withLock { $0.fault } }
+
+    var report: SettingsReport { known.withLock { SettingsReport($0.value, revision: $0.revision) } }
+
+    /// Whether the answer to a write of this level waits for the disks.
+    @inline(__always)
+    func isDurable(_ level: DurabilityLevel) -> Bool {
+        switch level {
+        case .ofServer: durability == .durable
+        case .durable: true
+        case .logged, .memory: false
+        }
+    }
+
+    /// Takes the settings if they are among `entries`, and newer than the known ones.
+    func take(_ entries: [RegistryEntry]) {
+        for entry in entries where entry.key == ClusterSettings.key {
+            known.withLock { known in
+                guard entry.revision > known.revision else { return }
+                do throws(RegistryValueError) {
+                    known = Known(value: try ClusterSettings(json: entry.value), revision: entry.revision)
+                    publish(known.value)
+                } catch { known.fault = error.description }
+            }
+        }
+    }
+
+    private func publish(_ value: ClusterSettings) {
+        let (limits, stored) = (value.limits, value.storedLimits)
+        storedKeyBytes.store(stored.maxKeyBytes, ordering: .relaxed)
+        storedValueBytes.store(stored.maxValueBytes, ordering: .relaxed)
+        maxKeyBytes.store(limits.maxKeyBytes, ordering: .relaxed)
+        maxValueBytes.store(limits.maxValueBytes, ordering: .relaxed)
+        level.store(value.durability == .memory ? 0 : value.durability == .logged ? 1 : 2, ordering: .relaxed)
+        let request = Limits(maxKeyBytes: stored.maxKeyBytes, maxValueBytes: limits.maxValueBytes)
+        requestLimit.bytes = min(request.maxPayloadBytes, Limits.largestPayloadBytes)
+    }
+}

@@ -1,0 +1,197 @@
+package import KVCore
+
+/// What all replicas must agree on: the durability level and the size limits. The registry has it under `key`.
+///
+/// The value also records what each node can do. A node's start and a change of the settings both replace this one
+/// value by compare-and-set, so neither can overlook the other.
+package struct ClusterSettings: Sendable, Hashable {
+    /// Where all replicas have a write when it is acknowledged, from the weakest level to the strongest.
+    package enum Durability: String, Sendable, CaseIterable, Comparable, RegistryField {
+        /// In memory.
+        case memory
+        /// In memory, and on disk within a second.
+        case logged
+        /// On disk.
+        case durable
+
+        package static func < (left: Self, right: Self) -> Bool {
+            left != right && (left == .memory || right == .durable)
+        }
+    }
+
+    package static let key = "settings"
+
+    /// The level of writes that name none.
+    package private(set) var durability: Durability
+    /// The limits of new writes.
+    package private(set) var limits: Limits
+    /// The greatest limits that the cluster has ever had. No stored key or value exceeds them.
+    package private(set) var storedLimits: Limits
+    /// As of each node's last start, ordered by name.
+    package private(set) var nodes: [NodeCapacity] = []
+    package var unknownFields = UnknownFields()
+
+    package init(durability: Durability, limits: Limits = Limits()) {
+        self.durability = durability
+        self.limits = limits
+        storedLimits = limits
+    }
+
+    package func applying(_ change: SettingsChange) -> ClusterSettings {
+        var next = self
+        next.durability = change.durability ?? durability
+        next.limits.maxKeyBytes = change.maxKeyBytes ?? limits.maxKeyBytes
+        next.limits.maxValueBytes = change.maxValueBytes ?? limits.maxValueBytes
+        next.storedLimits.maxKeyBytes = max(storedLimits.maxKeyBytes, next.limits.maxKeyBytes)
+        next.storedLimits.maxValueBytes = max(storedLimits.maxValueBytes, next.limits.maxValueBytes)
+        return next
+    }
+
+    package func recording(_ capacity: NodeCapacity) -> ClusterSettings {
+        var next = self
+        next.nodes = (nodes.filter { $0.node != capacity.node } + [capacity]).sorted { $0.node < $1.node }
+        return next
+    }
+
+    /// Why no cluster can have these settings; nil = it can.
+    package var fault: String? {
+        let (key, value, largest) = (limits.maxKeyBytes, limits.maxValueBytes, Limits.largestPayloadBytes)
+        if key < 1 { return "--max-key-bytes must be above 0" }
+        if value < 1 { return "--max-value-bytes must be above 0" }
+        guard key > largest || value > largest || limits.maxPayloadBytes > largest else { return nil }
+        return "--max-value-bytes and --max-key-bytes are too large: with 1 KiB they make up a request "
+            + "(limit \(SettingsChange.text(bytes: largest)))"
+    }
+
+    /// Why a node cannot meet these settings, and what it needs; nil = it can.
+    package func objection(to capacity: NodeCapacity) -> String? {
+        if durability > .memory, !capacity.hasDisk {
+            return "the durability level \(durability) needs a disk, and \(capacity.node) has none: "
+                + "start it with --data-dir DIR"
+        }
+        guard limits.maxPayloadBytes > capacity.requestBytes else { return nil }
+        return "values of \(SettingsChange.text(bytes: limits.maxValueBytes)) make requests of "
+            + "\(limits.maxPayloadBytes) bytes, and \(capacity.node) has memory for \(capacity.requestBytes): "
+            + "raise --max-memory or --max-connection-memory there"
+    }
+}
+
+/// What a node's options let it do.
+package struct NodeCapacity: Sendable, Hashable {
+    package let node: String
+    package let hasDisk: Bool
+    /// The largest request that it has memory to receive and to store.
+    package let requestBytes: Int
+    package var unknownFields = UnknownFields()
+
+    package init(node: String, hasDisk: Bool, requestBytes: Int) {
+        self.node = node
+        self.hasDisk = hasDisk
+        self.requestBytes = requestBytes
+    }
+}
+
+/// The settings that a command line names; nil = it does not name this one.
+package struct SettingsChange: Sendable, Hashable {
+    /// Where the registry has the choices of `shardkv init`, for the cluster's first server.
+    package static let initialKey = "initial-settings"
+
+    package var durability: ClusterSettings.Durability?
+    package var maxKeyBytes: Int?
+    package var maxValueBytes: Int?
+    package var unknownFields = UnknownFields()
+
+    package init(durability: ClusterSettings.Durability? = nil, maxKeyBytes: Int? = nil, maxValueBytes: Int? = nil) {
+        self.durability = durability
+        self.maxKeyBytes = maxKeyBytes
+        self.maxValueBytes = maxValueBytes
+    }
+
+    /// Names every setting.
+    package init(to settings: ClusterSettings) {
+        let limits = settings.limits
+        self.init(durability: settings.durability, maxKeyBytes: limits.maxKeyBytes, maxValueBytes: limits.maxValueBytes)
+    }
+
+    package var isEmpty: Bool { durability == nil && maxKeyBytes == nil && maxValueBytes == nil }
+
+    /// The part that would change `settings`.
+    package func differing(from settings: ClusterSettings) -> SettingsChange {
+        SettingsChange(
+            durability: durability == settings.durability ? nil : durability,
+            maxKeyBytes: maxKeyBytes == settings.limits.maxKeyBytes ? nil : maxKeyBytes,
+            maxValueBytes: maxValueBytes == settings.limits.maxValueBytes ? nil : maxValueBytes
+        )
+    }
+
+    /// As a command line has it: `--durability logged --max-value-bytes 4MiB`.
+    package var options: String {
+        let options = [
+            durability.map { "--durability \($0)" },
+            maxKeyBytes.map { "--max-key-bytes \(Self.text(bytes: $0))" },
+            maxValueBytes.map { "--max-value-bytes \(Self.text(bytes: $0))" },
+        ]
+        return options.compactMap(\.self).joined(separator: " ")
+    }
+
+    /// An exact size, as an option takes it: `4MiB`, `1000`.
+    package static func text(bytes: Int) -> String {
+        if bytes % (1 << 20) == 0 { return "\(bytes >> 20)MiB" }
+        return bytes % (1 << 10) == 0 ? "\(bytes >> 10)KiB" : "\(bytes)"
+    }
+}
+
+// MARK: As values of the registry
+
+extension ClusterSettings: RegistryValue {
+    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+        durability = try fields.take("durability")
+        limits = try Limits(maxKeyBytes: fields.take("maxKeyBytes"), maxValueBytes: fields.take("maxValueBytes"))
+        storedLimits = try Limits(
+            maxKeyBytes: fields.take("storedKeyBytes"),
+            maxValueBytes: fields.take("storedValueBytes")
+        )
+        nodes = try fields.take("nodes")
+        if let fault { throw RegistryValueError(fault) }
+        guard max(storedLimits.maxKeyBytes, storedLimits.maxValueBytes) <= Limits.largestPayloadBytes else {
+            throw RegistryValueError("a stored size exceeds the largest request")
+        }
+    }
+
+    package func write(to fields: inout RegistryWriter) {
+        fields.put("durability", durability)
+        fields.put("maxKeyBytes", limits.maxKeyBytes)
+        fields.put("maxValueBytes", limits.maxValueBytes)
+        fields.put("storedKeyBytes", storedLimits.maxKeyBytes)
+        fields.put("storedValueBytes", storedLimits.maxValueBytes)
+        fields.put("nodes", nodes)
+    }
+}
+
+extension NodeCapacity: RegistryObject {
+    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+        node = try fields.take("node")
+        hasDisk = try fields.take("disk")
+        requestBytes = try fields.take("requestBytes")
+    }
+
+    package func write(to fields: inout RegistryWriter) {
+        fields.put("node", node)
+        fields.put("disk", hasDisk)
+        fields.put("requestBytes", requestBytes)
+    }
+}
+
+extension SettingsChange: RegistryValue {
+    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+        durability = try fields.takeIfPresent("durability")
+        maxKeyBytes = try fields.takeIfPresent("maxKeyBytes")
+        maxValueBytes = try fields.takeIfPresent("maxValueBytes")
+    }
+
+    package func write(to fields: inout RegistryWriter) {
+        fields.put("durability", durability)
+        fields.put("maxKeyBytes", maxKeyBytes)
+        fields.put("maxValueBytes", maxValueBytes)
+    }
+}

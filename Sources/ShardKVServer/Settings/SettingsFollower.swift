@@ -1,0 +1,126 @@
+import KVCore
+import KVNode
+import KVRegistry
+import KVSharding
+import Logging
+import Synchronization
+
+/// A server's part in the cluster's settings. It decides those of a new cluster, refuses to start under settings that
+/// it cannot meet, and logs their changes.
+final class SettingsFollower: Sendable {
+    /// The settings by which the server divides its memory: the cluster's, or those that it would give a new cluster.
+    let atStart: ClusterSettings
+
+    private let options: SettingsChange
+    private let beginsAnew: Bool
+    private let capacity: NodeCapacity
+    private let registry: any Registry
+    private let logger: Logger
+    /// What was last logged.
+    private let logged = Mutex<(settings: SettingsChange?, fault: String?)>((nil, nil))
+
+    /// Writes nothing yet, so a start that fails early decides nothing.
+    /// - Throws: if the node cannot meet the settings.
+    init(
+        _ configuration: NodeServer.Configuration,
+        in record: ClusterRecord,
+        of registry: any Registry,
+        _ logger: Logger
+    ) throws(RegistryError) {
+        let (memory, hasDisk) = (configuration.memory, configuration.dataDirectory != nil)
+        let existing = configuration.beginsAnew ? nil : record.settings?.value
+        let choices = [configuration.settings, record.initialSettings?.value ?? SettingsChange()]
+        let settings = existing ?? Self.settingsOfNewCluster(choices, hasDisk: hasDisk, memory)
+        if let fault = settings.fault { throw RegistryError(.unusable, fault) }
+        atStart = settings
+        options = configuration.settings
+        beginsAnew = configuration.beginsAnew
+        capacity = NodeCapacity(
+            node: configuration.node,
+            hasDisk: hasDisk,
+            requestBytes: memory.requestBytes(under: settings)
+        )
+        self.registry = registry
+        self.logger = logger
+        try requireMet(settings, exist: existing != nil)
+    }
+
+    /// - Parameter choices: a later one overrides an earlier one.
+    static func settingsOfNewCluster(_ choices: [SettingsChange], hasDisk: Bool, _ memory: MemoryBudget)
+        -> ClusterSettings
+    {
+        let durability = choices.compactMap(\.durability).last ?? (hasDisk ? .durable : .memory)
+        let keyBytes = choices.compactMap(\.maxKeyBytes).last ?? Limits.defaultMaxKeyBytes
+        func settings(valueBytes: Int) -> ClusterSettings {
+            ClusterSettings(durability: durability, limits: Limits(maxKeyBytes: keyBytes, maxValueBytes: valueBytes))
+        }
+        if let chosen = choices.compactMap(\.maxValueBytes).last { return settings(valueBytes: chosen) }
+        // Nobody has asked for large values, so a server with little memory halves the default until it fits.
+        var fitting = settings(valueBytes: Limits.defaultMaxValueBytes)
+        while fitting.limits.maxValueBytes > 1024, fitting.limits.maxPayloadBytes > memory.requestBytes(under: fitting)
+        {
+            fitting = settings(valueBytes: fitting.limits.maxValueBytes / 2)
+        }
+        return fitting
+    }
+
+    /// Records what the node can do, and the settings of a new cluster. Call it just before the node registers.
+    /// - Throws: if the node cannot meet the settings, which may have changed since `init`.
+    func join() async throws(RegistryError) {
+        while true {
+            let stored = try await ClusterRecord(reading: registry).settings
+            let existing = beginsAnew ? nil : stored?.value
+            try requireMet(existing ?? atStart, exist: existing != nil)
+            let next = (existing ?? atStart).recording(capacity)
+            if next != stored?.value {
+                guard try await StoredSettings(registry).replace(stored?.revision ?? 0, by: next) != nil else {
+                    continue
+                }
+            }
+            return reportOptions(under: next)
+        }
+    }
+
+    /// Logs what has changed.
+    func follow(_ settings: NodeSettings) {
+        logged.withLock { logged in
+            let (current, fault) = (SettingsChange(to: settings.value), settings.fault)
+            if current != logged.settings {
+                logger.info("the cluster's settings are\(logged.settings == nil ? "" : " now") \(current.options)")
+            }
+            if let fault, fault != logged.fault {
+                logger.error("the cluster's new settings are unreadable, so the old ones stay in force: \(fault)")
+            }
+            logged = (current, fault)
+        }
+    }
+
+    /// Why the running node cannot meet the settings. That happens only to a node which was not in the shard map when
+    /// they changed.
+    func objection(to settings: NodeSettings) -> String? { settings.value.objection(to: capacity) }
+
+    private func requireMet(_ settings: ClusterSettings, exist: Bool) throws(RegistryError) {
+        guard let objection = settings.objection(to: capacity) else { return }
+        let change = exist ? ", or change the settings with shardkv settings --registry \(registry.location)" : ""
+        throw RegistryError(.unusable, "\(capacity.node) cannot meet the cluster's settings: \(objection)\(change)")
+    }
+
+    private func reportOptions(under settings: ClusterSettings) {
+        let ignored = options.differing(from: settings)
+        if !ignored.isEmpty {
+            logger.warning(
+                """
+                \(ignored.options) has no effect, because the cluster has its settings already. To change them, run: \
+                shardkv settings \(ignored.options)
+                """
+            )
+        } else if capacity.hasDisk, settings.durability == .memory, options.durability == nil {
+            logger.warning(
+                """
+                the cluster's durability level is memory, so no write waits for this node's disk. Once all nodes have \
+                --data-dir, run: shardkv settings --durability durable
+                """
+            )
+        }
+    }
+}

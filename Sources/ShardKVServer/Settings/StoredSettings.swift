@@ -1,0 +1,71 @@
+import KVNode
+package import KVRegistry
+package import KVSharding
+package import KVWire
+
+/// Reads and writes the cluster's settings in the registry.
+package struct StoredSettings: Sendable {
+    private let registry: any Registry
+
+    package init(_ registry: any Registry) { self.registry = registry }
+
+    /// Applies a change, unless the result is invalid or a node of the cluster cannot meet it.
+    /// - Returns: the settings in force. An empty change only reads them.
+    package func change(_ change: SettingsChange) async throws(RPCError) -> SettingsReport {
+        while true {
+            let record: ClusterRecord
+            do throws(RegistryError) { record = try await ClusterRecord(reading: registry) } catch {
+                throw RPCError(.unavailable, error.message)
+            }
+            guard let (settings, revision) = record.settings else {
+                throw RPCError(
+                    .failedPrecondition,
+                    "no server has started with \(registry.location): check --registry, or give the options to shardkv init"
+                )
+            }
+            let next = settings.applying(change)
+            if next == settings { return SettingsReport(settings, revision: revision) }
+            if let fault = next.fault { throw RPCError(.invalidArgument, fault) }
+            let nodes = record.nodesThatMustMeetSettings
+            let objections = next.nodes.filter { nodes.contains($0.node) }.compactMap(next.objection(to:))
+            if let first = objections.first {
+                let others = objections.count > 1 ? " (\(objections.count) nodes cannot meet the settings)" : ""
+                throw RPCError(.failedPrecondition, "nothing was changed: \(first)\(others)")
+            }
+            do throws(RegistryError) {
+                if let written = try await replace(revision, by: next) {
+                    return SettingsReport(next, revision: written)
+                }
+            } catch { throw RPCError(.unavailable, "the settings may or may not have changed: \(error.message)") }
+        }
+    }
+
+    /// Leaves the choices of `shardkv init` for the cluster's first server.
+    /// - Returns: the settings in force if a server has started already, so that the choices have no effect.
+    package func prepare(_ choices: SettingsChange) async throws(RegistryError) -> ClusterSettings? {
+        while true {
+            let record = try await ClusterRecord(reading: registry)
+            if let settings = record.settings { return settings.value }
+            if choices == record.initialSettings?.value ?? SettingsChange() { return nil }
+            let expected = record.initialSettings?.revision ?? 0
+            _ = try await registry.replace([
+                RegistryChange(key: SettingsChange.initialKey, expected: expected, value: choices.json)
+            ])
+        }
+    }
+
+    /// - Returns: the new revision; nil = the value has changed since `revision`.
+    func replace(_ revision: UInt64, by settings: ClusterSettings) async throws(RegistryError) -> UInt64? {
+        let change = RegistryChange(key: ClusterSettings.key, expected: revision, value: settings.json)
+        guard case .written(let written)? = try await registry.replace([change]).first else { return nil }
+        return written
+    }
+}
+
+extension ClusterRecord {
+    /// A node that was removed counts only while it still has a replica.
+    fileprivate var nodesThatMustMeetSettings: Set<String> {
+        let holders = Set(views.values.flatMap(\.replicas).map(\.node))
+        return nodesInUse.subtracting(isPlanned ? policy?.removed ?? [] : []).union(holders)
+    }
+}

@@ -1,0 +1,75 @@
+import KVCore
+import KVRegistry
+import KVSharding
+import KVWire
+import Testing
+
+@testable import KVNode
+
+/// Nodes hear of changed settings at different moments.
+@Suite struct SettingsTests {
+    private func bytes(_ count: Int) -> [UInt8] { Array(repeating: 1, count: count) }
+
+    @Test func replicasTakeWhatOnlyTheirPrimaryKnowsToBeAllowed() {
+        let replicas = Replicas()
+        let (key, value) = (bytes(200), bytes(2 << 20))
+        replicas.n1.change(SettingsChange(maxKeyBytes: 200, maxValueBytes: 2 << 20))
+        replicas.store(key, value)
+        #expect(replicas.n3.record(key)?.value?.count == value.count)
+    }
+
+    @Test func aLoweredLimitAppliesOnlyToNewWrites() throws {
+        let server = Server(shardCount: 1)
+        let (key, value) = (bytes(100), bytes(100_000))
+        _ = try server.call(SetRequest(key: key, value: value))
+        server.change(SettingsChange(maxKeyBytes: 10, maxValueBytes: 1000))
+
+        #expect(server.submit(SetRequest(key: [1], value: bytes(1001))).error?.code == .invalidArgument)
+        #expect(server.submit(SetRequest(key: key, value: [1])).error?.code == .invalidArgument)
+        #expect(server.submit(IncrementRequest(key: bytes(11), amount: 1)).error?.code == .invalidArgument)
+
+        #expect(try server.call(GetRequest(key: key)).value.count == value.count)
+        #expect(try server.call(TouchRequest(key: key, ttlMilliseconds: 60_000)).wasFound)
+        #expect(try server.call(GetShardContentsRequest(shard: 1)).values.map(\.value.count) == [value.count])
+        #expect(try server.call(ScanRequest()).items.map(\.value.count) == [value.count])
+        #expect(try server.call(DeleteRequest(key: key)).wasFound)
+    }
+
+    @Test func olderAndUnreadableValuesChangeNothing() {
+        let settings = NodeSettings(ClusterSettings(durability: .memory))
+        func take(_ json: [UInt8], revision: UInt64) {
+            settings.take([RegistryEntry(key: ClusterSettings.key, value: json, revision: revision)])
+        }
+        take(ClusterSettings(durability: .durable).json, revision: 5)
+        take(ClusterSettings(durability: .logged).json, revision: 4)
+        take(Array(#"{"format": 2}"#.utf8), revision: 6)
+        #expect(settings.durability == .durable && settings.fault != nil)
+    }
+
+    // MARK: The replicating client
+
+    @Test func aDurableClusterTakesOnlyReplicatedSetsOfALowerLevel() {
+        let replicas = Replicas(hasDisks: true)
+        var logged = replicas.set([2], [2])
+        logged.durability = .logged
+        for server in replicas.all {
+            let declined = server.submit(ReplicateSetRequest(replicas.set([1], [1]))).response
+            #expect(declined == ReplicateSetResponse(isTaken: false, isDurable: true))
+            #expect(server.submit(ReplicateSetRequest(logged)).response == ReplicateSetResponse(isTaken: true))
+        }
+    }
+
+    /// Only n2 has not heard of the raised level and the lowered limit, so it witnesses a Set that the primary refuses.
+    @Test func aSetThatIsPassedOnGetsThePrimarysLevelWhateverItsLimit() {
+        let replicas = Replicas(hasDisks: true)
+        let (n1, n2) = (replicas.n1, replicas.n2)
+        n1.change(SettingsChange(maxValueBytes: 1))
+        n2.change(SettingsChange(durability: .logged))
+        #expect(n2.submit(ReplicateSetRequest(replicas.set([1], [1, 2]))).response?.isTaken == true)
+        replicas.pass(milliseconds: WitnessedSets.waitMilliseconds)
+        n2.node.tickStreams()
+        replicas.deliver(from: n2, to: [n1])
+        #expect(n1.record([1])?.value == [1, 2])
+        #expect(n1.node.withStream(1) { $0.flushWanted } == n1.record([1])?.version)
+    }
+}
