@@ -45,7 +45,7 @@ struct Catalog: Sendable {
         dropped = files.map(\.name).filter { !known.contains($0) }
     }
 
-    private var hasReserve: Bool { spares.count >= reservedSegments || ablations.contains(.reserve) }
+    private var hasReserve: Bool { spares.count >= reservedSegments }
 
     // MARK: Valid files
 
@@ -134,10 +134,11 @@ struct Catalog: Sendable {
     /// Ends the checkpoint. Removes these files, and releases its unused space.
     mutating func endCheckpoint(dropping names: [String]) { dropped += names + exchange(&checkpointSpares, with: []) }
 
-    /// The disk is full, and a checkpoint of this size fits into the reserve and frees more than it takes.
+    /// The disk is full, and a checkpoint of this size frees more than it takes. It fits into the reserve, beside one
+    /// file for the log.
     func gainsRoom(byCheckpointOf bytes: Int) -> Bool {
-        let freed = manifest.files.reduce(0) { $0 + ($1.end ?? 0) }
-        return fullness != nil && bytes < spares.count * segmentBytes && freed > bytes + segmentBytes
+        let freed = manifest.files.reduce(0) { $0 + ($1.end ?? segmentBytes) }
+        return fullness != nil && bytes < (spares.count - 1) * segmentBytes && freed > bytes + segmentBytes
     }
 
     private mutating func takeSpare(for kind: SegmentKind, usesReserve: Bool) throws(DiskError) -> String {
@@ -181,7 +182,7 @@ struct Catalog: Sendable {
         if let name = dropped.first {
             let isLog = FileName(name)?.kind == .log
             let wanted = isLog && fullness == nil ? Self.maxSpares : reservedSegments + 1
-            if spares.count < wanted, !ablations.contains(.reserve) {
+            if spares.count < wanted {
                 try recycle(name, at: isLog ? 0 : spares.count)
             } else {
                 try disk.remove(name)

@@ -3,8 +3,8 @@ import Synchronization
 /// Copies of all records that the tables hold, written while requests go on. Once it is complete it replaces the log
 /// before its beginning.
 ///
-/// The sweeps of the tables append to it, each thread by an appender of its own, every record at least once, tombstones
-/// too. Meanwhile one thread calls `write` whenever something waits, and in the end `finish`.
+/// The sweeps of the tables append to it, each shard by one appender, every record at least once.
+/// Meanwhile one thread calls `write` whenever something waits, and in the end `finish`.
 package final class Checkpoint: Sendable {
     private struct Files: Sendable {
         var segment: Segment?
@@ -37,8 +37,10 @@ package final class Checkpoint: Sendable {
     package var hasRoom: Bool { signals.bufferedBytes.load(ordering: .relaxed) < Self.maxWaitingBytes }
 
     /// Writes and flushes what was appended. It may run beside `RecordLog.flush`, on another thread.
-    /// - Throws: The disk's reason. The checkpoint is of no use any more: cancel it, and begin another one later.
+    /// - Throws: The disk's reason, or that the log has dropped records. The checkpoint is of no use any more: cancel
+    ///   it, and begin another one later.
     package func write() throws(DiskError) {
+        try log.checkForLoss()
         let appenders = appenders.withLock { $0 }
         try files.withLock { (files) throws(DiskError) in
             var rest = appenders.flatMap { $0.take() }
@@ -51,7 +53,7 @@ package final class Checkpoint: Sendable {
                 }
                 try files.segment!.write(frames)
                 rest.removeFirst(frames.count)
-                for frame in frames { frame.owner?.finish(frame) }
+                for frame in frames { frame.owner?.release(frame) }
             }
         }
     }
@@ -74,7 +76,7 @@ package final class Checkpoint: Sendable {
             defer { files.sealed = [] }
             return files.sealed.map(\.name)
         }
-        log.endCheckpoint(dropping: names)
+        log.cancelCheckpoint(dropping: names)
     }
 
     private static func seal(_ files: inout Files) {

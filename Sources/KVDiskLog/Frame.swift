@@ -10,12 +10,9 @@ final class Frame: @unchecked Sendable {
     private struct Content {
         var end = FrameHeader.size
         var last = RecordHeader()
-        var hasLiveRecords = false
     }
     /// Changed with each record, by one thread at a time.
     @exclusivity(unchecked) private var content = Content()
-    /// How many records its owner had been given with the last one in here.
-    var lastOrdinal: UInt64 = 0
 
     init(capacity: Int, owner: LogAppender?) {
         self.owner = owner
@@ -27,7 +24,6 @@ final class Frame: @unchecked Sendable {
     /// With the padding by which the next frame begins at a multiple of 8.
     var size: Int { (content.end + 7) & ~7 }
     var capacity: Int { bytes.count }
-    var hasLiveRecords: Bool { content.hasLiveRecords }
 
     /// - Returns: false = there is no room for it.
     @discardableResult @inline(always)
@@ -39,7 +35,6 @@ final class Frame: @unchecked Sendable {
         if let source = value.baseAddress { (target + key.count).copyMemory(from: source, byteCount: value.count) }
         content.end = (target - start) + key.count + value.count
         content.last = header
-        if header.kind == .live { content.hasLiveRecords = true }
         return true
     }
 

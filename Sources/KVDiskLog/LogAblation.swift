@@ -8,14 +8,16 @@ package enum LogAblation: String, Sendable, CaseIterable {
     case manifestFirst = "manifest-first"
     /// A manifest is put in place before it is on the disk.
     case manifestFlush = "manifest-flush"
-    /// No room is set aside for tombstones on a full disk.
-    case reserve
     /// Frames do not say to which segment they belong.
     case segmentID = "segment-id"
     /// A checkpoint replaces the log up to its end, not up to its beginning.
     case checkpointStart = "checkpoint-start"
-    /// Nothing remembers that records were dropped.
-    case incompleteMark = "incomplete-mark"
+    /// The log goes on behind a dropped record.
+    case noHoles = "no-holes"
+    /// After a dropped record, the new log files count before their checkpoint does.
+    case provisional
+    /// A checkpoint is installed though the log has dropped records since its start.
+    case checkpointLoss = "checkpoint-loss"
 }
 
 /// The rules that are left out. Unless the build defines `ABLATIONS` it is always empty, and the compiler removes the

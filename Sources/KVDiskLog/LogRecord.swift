@@ -26,19 +26,6 @@ package struct LogRecord {
     }
 }
 
-extension LogRecord {
-    /// Nil = it is a note.
-    init?(_ header: RecordHeader, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
-        let kind: RecordKind
-        switch header.kind {
-        case .live: kind = .live
-        case .deleted: kind = .deleted
-        case .note: return nil
-        }
-        self.init(key: key, value: value, version: header.version, deadline: header.deadline, kind: kind)
-    }
-}
-
 /// Numbers in files have their least significant byte first.
 extension UnsafeRawPointer {
     func word(at offset: Int) -> UInt64 { UInt64(littleEndian: loadUnaligned(fromByteOffset: offset, as: UInt64.self)) }

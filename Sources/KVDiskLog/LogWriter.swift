@@ -1,3 +1,4 @@
+import KVCore
 import Synchronization
 
 /// Writes the appenders' records to the disk. One thread at a time uses it.
@@ -9,21 +10,24 @@ struct LogWriter: Sendable {
     private(set) var segment: Segment?
     /// Taken from the appenders, and not on the disk yet.
     private var pending: [Frame] = []
-    /// The number of losses that the manifest already accounts for.
-    private var recordedLosses = 0
     /// Why the last flush failed; nil = it succeeded.
     private var failure: DiskError?
-    private var reasonForLosses: String
+    /// Why records are missing; nil = the disk did not keep up.
+    private var reasonForGap: String?
+    /// New log files count only together with the checkpoint under way.
+    private var isProvisional = false
 
     /// Begins the log's next segment.
     init(catalog: Catalog, notes: LogNotes, signals: LogSignals) throws(DiskError) {
         self.catalog = catalog
         self.notes = notes
         self.signals = signals
-        reasonForLosses = "records were missing when the data directory was read"
+        if catalog.manifest.isDamaged {
+            reasonForGap = "records were missing when the data directory was read"
+            signals.interrupt()
+        }
         try openSegment(usesReserve: true)
         try? self.catalog.fillReserve()
-        publishRoom()
     }
 
     // MARK: Writing
@@ -32,43 +36,40 @@ struct LogWriter: Sendable {
     /// - Throws: Why not all of it is on the disk. What is not is kept for the next time, as long as it does not take
     ///   too much memory.
     mutating func flush(_ appenders: [LogAppender]) throws(DiskError) {
-        for appender in appenders { pending += appender.take() }
         if let changes = notes.takeFrame(all: false) { pending.append(changes) }
+        for appender in appenders { pending += appender.take() }
         do {
             do {
-                try writePending()
+                try writePending(appenders)
             } catch {
                 // The kernel counts pages as written even if that failed, so this file is not trusted any more.
                 closeSegment()
-                try writePending()
+                try writePending(appenders)
             }
             failure = nil
-            publishRoom()
         } catch {
             closeSegment()
             failure = error
             let isTooMuch = signals.bufferedBytes.load(ordering: .relaxed) > signals.maxBufferedBytes
             // If records are missing already, the others need not be kept in memory either.
-            if isTooMuch || signals.losses.load(ordering: .acquiring) != recordedLosses { _ = drop { _ in true } }
-            publishRoom()
+            if isTooMuch || signals.isInterrupted { dropRecords(appenders, because: error) }
             throw error
         }
     }
 
-    private mutating func writePending() throws(DiskError) {
+    private mutating func writePending(_ appenders: [LogAppender]) throws(DiskError) {
+        // An interrupted log needs no file, except to find out whether a failed disk works again.
+        if pending.isEmpty, signals.isInterrupted, failure == nil { return }
         while true {
-            try recordLosses()
+            if !catalog.isCommitted { try catalog.commit() }
             let count = segment?.capacity(for: pending) ?? 0
             if segment == nil || count == 0 && !pending.isEmpty {
                 do {
                     try openSegment(usesReserve: false)
                 } catch let error where error.isFull {
-                    // There is room for a usual file, but not for this one record; or only tombstones are worth the
-                    // reserve. Without the rest they may even fit where they are.
-                    let isDropped = { [first = pending.first, isFull = catalog.fullness != nil] (frame: Frame) in
-                        isFull ? frame.hasLiveRecords : frame === first
-                    }
-                    if !drop(where: isDropped) { try openSegment(usesReserve: true) }
+                    // The reserve is for a checkpoint that frees the disk. The notes begin the next file anyway.
+                    dropRecords(appenders, because: error)
+                    return
                 }
                 continue
             }
@@ -76,31 +77,17 @@ struct LogWriter: Sendable {
             let frames = Array(pending[..<count])
             try segment!.write(frames, trustsFailures: catalog.ablations.contains(.newSegment))
             pending.removeFirst(count)
-            for frame in frames { frame.owner?.finish(frame) }
+            for frame in frames { frame.owner?.release(frame) }
         }
     }
 
-    /// What was dropped is missing on the disk until a checkpoint has it. The manifest says so before anything newer is
-    /// written.
-    private mutating func recordLosses() throws(DiskError) {
-        let losses = signals.losses.load(ordering: .acquiring)
-        if losses != recordedLosses {
-            let reason = (failure ?? catalog.fullness).map { "\($0)" } ?? "the disk did not keep up"
-            reasonForLosses = "records were dropped: \(reason)"
-            if catalog.manifest.isComplete, !catalog.ablations.contains(.incompleteMark) {
-                catalog.manifest.isComplete = false
-            }
-        }
-        if !catalog.isCommitted { try catalog.commit() }
-        recordedLosses = losses
-    }
-
-    /// Returns whether it dropped any frame.
-    private mutating func drop(where isDropped: (Frame) -> Bool) -> Bool {
-        let lost = pending.filter(isDropped)
-        pending.removeAll(where: isDropped)
-        for frame in lost { frame.owner?.drop(frame) }
-        return !lost.isEmpty
+    /// Interrupts the log, and drops all that is not on the disk.
+    private mutating func dropRecords(_ appenders: [LogAppender], because error: DiskError?) {
+        if let error, reasonForGap == nil { reasonForGap = "records were dropped: \(error)" }
+        signals.interrupt()
+        for appender in appenders { pending += appender.take() }
+        if pending.contains(where: { $0.owner == nil }) { notes.putBack() }
+        for frame in exchange(&pending, with: []) { frame.owner?.release(frame) }
     }
 
     // MARK: Segments
@@ -121,7 +108,9 @@ struct LogWriter: Sendable {
         closeSegment()
         let known = catalog.manifest
         catalog.manifest.isClosed = false
-        catalog.manifest.files.append(next.entry(isSealed: false))
+        var entry = next.entry(isSealed: false)
+        entry.isProvisional = isProvisional && !catalog.ablations.contains(.provisional)
+        catalog.manifest.files.append(entry)
         do {
             try catalog.commit()
         } catch {
@@ -139,12 +128,12 @@ struct LogWriter: Sendable {
         segment = nil
     }
 
-    /// Closes the log cleanly.
+    /// Closes the log. That counts as clean only if no record is missing.
     mutating func close(_ appenders: [LogAppender]) throws(DiskError) {
         try flush(appenders)
         segment?.giveBackRoom()
         closeSegment()
-        catalog.manifest.isClosed = true
+        catalog.manifest.isClosed = !signals.hasGap
         do {
             try catalog.commit()
         } catch {
@@ -155,32 +144,96 @@ struct LogWriter: Sendable {
 
     // MARK: State
 
-    private func publishRoom() { signals.takesLiveRecords.store(catalog.fullness == nil, ordering: .relaxed) }
-
     var state: LogState {
         if let failure { return .failed(reason: "\(failure)") }
         if let fullness = catalog.fullness { return .full(reason: "\(fullness)") }
-        let isComplete = catalog.manifest.isComplete && signals.losses.load(ordering: .acquiring) == recordedLosses
-        return isComplete ? .healthy : .incomplete(reason: reasonForLosses)
+        guard signals.hasGap else { return .healthy }
+        return .incomplete(reason: reasonForGap ?? Self.slowDiskReason)
     }
 
-    /// What was written since the last checkpoint began.
-    var logBytes: Int {
-        catalog.manifest.files.lazy.filter { $0.kind == .log }
+    static let slowDiskReason = "records were dropped: the disk did not keep up"
+
+    /// The valid bytes of the checkpoint, or of the log since the checkpoint began.
+    func bytes(of kind: SegmentKind) -> Int {
+        catalog.manifest.files.lazy.filter { $0.kind == kind }
             .reduce(0) { $0 + ($1.end ?? segment?.end ?? $1.start) - $1.start }
     }
 
     /// Does one step of background work. Returns whether there is more to do.
     mutating func tidy() -> Bool {
-        defer { publishRoom() }
-        if catalog.manifest.isComplete, let name = catalog.missingFile {
+        if !catalog.manifest.isDamaged, let name = catalog.missingFile {
             // The missing file may be the open segment.
             closeSegment()
-            catalog.manifest.isComplete = false
-            reasonForLosses = "its file \(name) was removed"
-            // A checkpoint under way may not have seen its records either.
-            if signals.losses.add(1, ordering: .releasing).oldValue == recordedLosses { recordedLosses += 1 }
+            catalog.manifest.isDamaged = true
+            reasonForGap = "its file \(name) was removed"
+            signals.interrupt()
         }
         return (try? catalog.tidy()) ?? false
+    }
+}
+
+/// Where the log was when a checkpoint began. What was appended before is before this place, or was dropped.
+struct CheckpointStart: Sendable {
+    var segment: UInt64
+    var position: Int
+}
+
+// MARK: Checkpoints
+extension LogWriter {
+    /// An interrupted log takes records again from here on, in a new file.
+    mutating func beginCheckpoint(_ appenders: [LogAppender], usesReserve: Bool) throws(DiskError) -> CheckpointStart {
+        try flush(appenders)
+        if signals.isInterrupted {
+            dropRecords(appenders, because: nil)
+            isProvisional = true
+            try openSegment(usesReserve: usesReserve)
+            signals.mode.store(.provisional, ordering: .releasing)
+        }
+        return CheckpointStart(segment: segment!.header.number, position: segment!.end)
+    }
+
+    /// The files of a checkpoint count from now on, instead of the older ones.
+    ///
+    /// What was appended until now is flushed first. The checkpoint saw each record at another moment, and only the
+    /// log behind it makes one moment of them.
+    /// - Throws: The disk's reason, or that the log has dropped records. Nothing has changed.
+    mutating func install(
+        _ files: [Manifest.File],
+        from start: CheckpointStart,
+        _ appenders: [LogAppender]
+    ) throws(DiskError) {
+        try flush(appenders)
+        try signals.checkForLoss()
+        let known = catalog.manifest
+        let first = catalog.ablations.contains(.checkpointStart) ? known.files.last!.number : start.segment
+        let isKept = { (file: Manifest.File) in file.kind == .log && file.number >= first }
+        var log = known.files.filter(isKept)
+        if log[0].number == start.segment { log[0].start = start.position }
+        for index in log.indices { log[index].isProvisional = false }
+        catalog.manifest.files = files + log
+        catalog.manifest.isDamaged = false
+        do {
+            try catalog.commitBeforeDeletion()
+        } catch {
+            catalog.manifest = known
+            throw error
+        }
+        (isProvisional, reasonForGap) = (false, nil)
+        _ = signals.mode.compareExchange(expected: .provisional, desired: .complete, ordering: .releasing)
+        // The old checkpoint, then the log from its beginning.
+        catalog.endCheckpoint(dropping: known.files.filter { !isKept($0) }.map(\.name))
+    }
+
+    /// Drops the files of a checkpoint, and the log files that would have counted only together with it.
+    mutating func cancelCheckpoint(dropping names: [String], _ appenders: [LogAppender]) {
+        catalog.endCheckpoint(dropping: names)
+        guard exchange(&isProvisional, with: false) else { return }
+        dropRecords(appenders, because: nil)
+        let provisional = catalog.manifest.files.filter(\.isProvisional)
+        if provisional.isEmpty { return }
+        closeSegment()
+        catalog.drop(provisional.map(\.name))
+        catalog.manifest.files.removeAll(where: \.isProvisional)
+        notes.putBack()
     }
 }

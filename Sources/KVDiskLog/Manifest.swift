@@ -11,6 +11,8 @@ struct Manifest: Sendable, Equatable {
         var start = SegmentHeader.size
         /// What counts of the file, in bytes; nil = it was still being written, and its frames tell.
         var end: Int?
+        /// A log file that began after dropped records. The text omits it until its checkpoint is installed.
+        var isProvisional = false
 
         var name: String { Segment.name(kind, number) }
     }
@@ -18,9 +20,9 @@ struct Manifest: Sendable, Equatable {
     var identity: LogIdentity
     /// The oldest first: the checkpoint's, then the log's.
     var files: [File] = []
-    /// False = records are missing that the disk could not take.
-    var isComplete = true
-    /// The log was closed cleanly: nothing is missing at the end either.
+    /// A file was found damaged or missing, and no checkpoint has replaced it yet.
+    var isDamaged = false
+    /// The log was closed cleanly: it has all that the process had in memory.
     var isClosed = false
 
     /// Grows with each change.
@@ -28,7 +30,7 @@ struct Manifest: Sendable, Equatable {
 
     /// Two files with the same content, so that damage to one of them does no harm.
     static let names = ["manifest", "manifest.copy"]
-    static let format = 3
+    static let format = 4
 
     init(identity: LogIdentity) {
         self.identity = identity
@@ -39,10 +41,10 @@ struct Manifest: Sendable, Equatable {
             shardkv data format \(Self.format)
             cluster \(identity.cluster)
             node \(identity.node)
-            step \(step) \(isClosed ? "closed" : "open") \(isComplete ? "complete" : "incomplete")
+            step \(step) \(isClosed ? "closed" : "open") \(isDamaged ? "damaged" : "whole")
 
             """
-        for file in files {
+        for file in files where !file.isProvisional {
             let end = file.end.map { "\($0)" } ?? "-"
             text += "\(file.kind.name) \(file.number) id \(Self.hex(file.id)) from \(file.start) to \(end)\n"
         }
@@ -71,7 +73,7 @@ struct Manifest: Sendable, Equatable {
         guard state.count == 4, state[0] == "step", let step = Int(state[1]) else { return nil }
         self.step = step
         isClosed = state[2] == "closed"
-        isComplete = state[3] == "complete"
+        isDamaged = state[3] != "whole"
         for line in lines[3...] {
             guard let file = File(line: line) else { return nil }
             files.append(file)

@@ -10,6 +10,8 @@ struct RecordHeader {
         case deleted = 1
         /// A note: the key is its name, the version its number.
         case note = 2
+        /// A renewal, or an event of a shard (`LogEntry`).
+        case control = 3
     }
 
     var version = Version.none
@@ -48,7 +50,7 @@ extension RecordHeader {
         )
     }
 
-    /// Takes a header from the start of `bytes`. Nil = they end before the record does, or it has no known kind.
+    /// Takes a header from the start of `bytes`. Nil = they end before the record does.
     @inline(__always)
     init?(taking bytes: inout UnsafeRawBufferPointer, after previous: RecordHeader) {
         guard let first = bytes.takeVarint(), let value = bytes.takeVarint(), let version = bytes.takeVarint(),

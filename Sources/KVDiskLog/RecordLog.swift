@@ -3,17 +3,17 @@ import Synchronization
 /// A node's records on disk: a log of all that is written, and checkpoints that keep it short. docs/log.md
 /// describes it.
 ///
-/// It has no thread and reads no clock. Event loops append, each by an appender of its own, and never wait for the
-/// disk. One thread calls `flush`, at least once a second, and `tidy` when it has time.
+/// It has no thread and reads no clock. Event loops append, and never wait for the disk.
+/// One thread calls `flush`, at least once a second, and `tidy` when it has time.
 package final class RecordLog: Sendable {
     package struct Configuration: Sendable {
         /// The size of the files.
         package var segmentBytes = 64 << 20
         /// How many bytes of records share a checksum. It is small, so that damage on the disk loses few records.
         package var frameBytes = 64 << 10
-        /// What may wait for the disk in memory. What exceeds it is dropped, and the log is incomplete.
+        /// What may wait for the disk in memory. What exceeds it is dropped (`hasGap`).
         package var maxBufferedBytes = 256 << 20
-        /// So many files are kept for tombstones on a full disk.
+        /// So many files are kept for a start, or a checkpoint, on a full disk.
         package var reservedSegments = 2
         /// Rules left out, to prove that the tests would notice.
         package var ablations: LogAblations = []
@@ -40,7 +40,7 @@ package final class RecordLog: Sendable {
     /// The state that the writer last published, for threads that must not wait for the disk.
     private let lastState: Mutex<LogState>
     private let lastLogBytes = Atomic(0)
-    private let knownLosses = Atomic(0)
+    private let lastCheckpointBytes = Atomic(0)
     private let flushedAt: Atomic<UInt64>
 
     init(writer: consuming LogWriter, notes: LogNotes, now: UInt64) {
@@ -54,7 +54,7 @@ package final class RecordLog: Sendable {
 
     // MARK: For event loops
 
-    /// For one event loop. It lives as long as the log.
+    /// It lives as long as the log.
     package func makeAppender() -> LogAppender {
         let appender = LogAppender(signals: signals)
         appenders.withLock { $0.append(appender) }
@@ -64,14 +64,12 @@ package final class RecordLog: Sendable {
     /// What the server shows. It never waits for the disk.
     package var state: LogState {
         let state = lastState.withLock { $0 }
-        if state != .healthy || signals.losses.load(ordering: .relaxed) == knownLosses.load(ordering: .relaxed) {
-            return state
-        }
-        return .failed(reason: "the disk does not keep up: records were dropped")
+        return state == .healthy && hasGap ? .incomplete(reason: LogWriter.slowDiskReason) : state
     }
 
-    /// How often records were dropped that are not on the disk.
-    package var lossCount: Int { signals.losses.load(ordering: .acquiring) }
+    /// Records were dropped, and no checkpoint has made up for them yet. The disk holds an exact, older state, and a
+    /// flush makes nothing durable. If this is false after a successful flush, the disk has all that came before it.
+    package var hasGap: Bool { signals.hasGap }
 
     /// - Parameter now: by the clock that `flush` is given.
     package func backlog(now: UInt64) -> Backlog {
@@ -79,15 +77,15 @@ package final class RecordLog: Sendable {
         return Backlog(bytes: signals.bufferedBytes.load(ordering: .relaxed), milliseconds: now - min(now, flushed))
     }
 
-    /// Keeps a small fact beside the records, like the version of a shard's newest removed tombstone. The newest of
-    /// a name counts. It is on the disk after the next flush that succeeds.
+    /// Keeps a small fact beside the records, like their number. The newest of a name counts.
+    /// It is on the disk after the next flush that succeeds.
     package func setNote(_ name: String, to bytes: [UInt8]) { notes.set(name, to: bytes) }
 
     package func note(_ name: String) -> [UInt8]? { notes[name] }
 
     // MARK: For the thread that writes
 
-    /// Brings to the disk all that was appended before the call, in one write and one flush, and tells the appenders.
+    /// Brings to the disk all that was appended before the call, in one write and one flush; but see `hasGap`.
     /// - Parameter now: in milliseconds, by any clock that does not go back.
     /// - Returns: False = the disk failed (`state` has the reason). The next call tries again.
     @discardableResult
@@ -112,7 +110,7 @@ package final class RecordLog: Sendable {
         return withExtendedLifetime(old) { hasMore }
     }
 
-    /// Flushes, and notes that nothing is missing. Nothing may be appended any more.
+    /// Flushes, and notes whether nothing is missing. Nothing may be appended any more.
     package func close() throws(DiskError) {
         try write { (writer, appenders) throws(DiskError) in try writer.close(appenders) }
     }
@@ -126,8 +124,8 @@ package final class RecordLog: Sendable {
         let appenders = appenders.withLock { $0 }
         return try writer.withLock { (writer) throws(Failure) in
             defer {
-                knownLosses.store(signals.losses.load(ordering: .relaxed), ordering: .relaxed)
-                lastLogBytes.store(writer.logBytes, ordering: .relaxed)
+                lastLogBytes.store(writer.bytes(of: .log), ordering: .relaxed)
+                lastCheckpointBytes.store(writer.bytes(of: .checkpoint), ordering: .relaxed)
                 let state = writer.state
                 lastState.withLock { $0 = state }
             }
@@ -142,8 +140,11 @@ extension RecordLog {
     /// - Parameter liveBytes: what the tables hold. So the disk takes about three times as much, and each byte is
     ///   written about twice.
     package func wantsCheckpoint(liveBytes: Int) -> Bool {
-        switch state {
-        case .healthy: lastLogBytes.load(ordering: .relaxed) > max(liveBytes, segmentBytes)
+        let limit = max(liveBytes, segmentBytes)
+        return switch state {
+        // The checkpoint itself is too large after shards were erased, or many keys deleted.
+        case .healthy:
+            lastLogBytes.load(ordering: .relaxed) > limit || lastCheckpointBytes.load(ordering: .relaxed) > 2 * limit
         case .incomplete: true
         case .full: writer.withLock { $0.catalog.gainsRoom(byCheckpointOf: liveBytes) }
         case .failed: false
@@ -152,17 +153,9 @@ extension RecordLog {
 
     /// Begins a checkpoint; one at a time. It flushes, so the thread that writes calls it. Sweeps that begin afterwards
     /// append to it what they see.
-    ///
-    /// Until it is complete, the tables drop no tombstone that was stored after its beginning, or in the minute before:
-    /// an older record of the same key may come into the log later, from another event loop, and would be all that is
-    /// left.
-    ///
-    /// If records were missing when the directory was read, begin only when the shards were compared with their
-    /// replicas, or have none: a complete checkpoint says that nothing is missing.
     /// - Parameter bytes: about what it will take. That room is set aside.
     /// - Throws: The disk's reason; `isFull` = the checkpoint does not fit, and the log keeps the room that is left.
     package func beginCheckpoint(bytes: Int) throws(DiskError) -> Checkpoint {
-        let start = try write { (writer, appenders) throws(DiskError) in try writer.beginCheckpoint(appenders) }
         let usesReserve = writer.withLock { $0.catalog.gainsRoom(byCheckpointOf: bytes) }
         // Flushes go on between two files.
         for _ in stride(from: 0, to: bytes, by: segmentBytes) {
@@ -170,8 +163,18 @@ extension RecordLog {
                 try writer.catalog.reserveForCheckpoint(usesReserve: usesReserve)
             }
         }
-        return Checkpoint(log: self, frameBytes: signals.frameBytes, start: start)
+        do throws(DiskError) {
+            let start = try write { (writer, appenders) throws(DiskError) in
+                try writer.beginCheckpoint(appenders, usesReserve: usesReserve)
+            }
+            return Checkpoint(log: self, frameBytes: signals.frameBytes, start: start)
+        } catch {
+            cancelCheckpoint(dropping: [])
+            throw error
+        }
     }
+
+    func checkForLoss() throws(DiskError) { try signals.checkForLoss() }
 
     func makeCheckpointSegment(first: Frame) throws(DiskError) -> Segment {
         try write { (writer, _) throws(DiskError) in
@@ -183,7 +186,7 @@ extension RecordLog {
         try write { (writer, appenders) throws(DiskError) in try writer.install(files, from: start, appenders) }
     }
 
-    func endCheckpoint(dropping names: [String]) {
-        write { (writer, _) in writer.catalog.endCheckpoint(dropping: names) }
+    func cancelCheckpoint(dropping names: [String]) {
+        write { (writer, appenders) in writer.cancelCheckpoint(dropping: names, appenders) }
     }
 }

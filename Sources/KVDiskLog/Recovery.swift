@@ -2,12 +2,12 @@ import Synchronization
 
 /// Reads a data directory, then begins the log that goes on there.
 ///
-/// Records come in any order, and some more than once: the greatest version of a key counts. Keep tombstones
-/// until all is read, because they may hide an older value that comes later.
+/// The checkpoint comes first, and then the log since its start. The last entry of a key wins, whatever its version.
+/// Keep values that are past their deadline, because a later entry may renew them.
 ///
 /// ```
 /// let recovery = try Recovery(disk: disk, identity: identity)
-/// while recovery.loadNext({ record in table.merge(record) }) {}     // by several threads, if you like
+/// while recovery.loadNext({ entry in table.replay(entry) }) {}
 /// let log = try recovery.start(now: milliseconds)
 /// ```
 package final class Recovery: Sendable {
@@ -42,7 +42,7 @@ package final class Recovery: Sendable {
         state = Mutex(
             State(
                 outcomes: .init(repeating: nil, count: manifest.files.count),
-                faults: isUnfinished ? [.unfinishedBackup] : manifest.isComplete ? [] : [.incomplete]
+                faults: isUnfinished ? [.unfinishedBackup] : manifest.isDamaged ? [.earlierDamage] : []
             )
         )
     }
@@ -59,9 +59,9 @@ package final class Recovery: Sendable {
         } catch { return nil }
     }
 
-    /// Reads one more file. Several threads may do so at once.
+    /// Reads one more file.
     /// - Returns: False = there was none left.
-    package func loadNext(_ body: (LogRecord) -> Void) -> Bool {
+    package func loadNext(_ body: (LogEntry) -> Void) -> Bool {
         let index = state.withLock { state in
             defer { state.next += 1 }
             return state.next
@@ -90,7 +90,7 @@ package final class Recovery: Sendable {
         return true
     }
 
-    /// What was found. Complete once `loadNext` has returned false to every thread.
+    /// What was found. Complete once `loadNext` has returned false.
     package var report: RecoveryReport {
         state.withLock { state in
             var report = RecoveryReport(identity: manifest.identity, faults: state.faults, wasClosed: manifest.isClosed)
@@ -130,7 +130,7 @@ package final class Recovery: Sendable {
         state.withLock { state in
             precondition(state.next > manifest.files.count, "the log starts before all files are loaded")
             manifest.isClosed = false
-            if !state.faults.isEmpty { manifest.isComplete = false }
+            if !state.faults.isEmpty { manifest.isDamaged = true }
             for (index, outcome) in state.outcomes.enumerated() {
                 guard let outcome else { continue }
                 if manifest.files[index].end == nil {
@@ -146,7 +146,8 @@ package final class Recovery: Sendable {
         let notes = LogNotes(state.withLock { $0.notes })
         let signals = LogSignals(
             maxBufferedBytes: configuration.maxBufferedBytes,
-            frameBytes: configuration.frameBytes
+            frameBytes: configuration.frameBytes,
+            ablations: configuration.ablations
         )
         return RecordLog(
             writer: try LogWriter(catalog: catalog, notes: notes, signals: signals),

@@ -1,7 +1,7 @@
 /// Data that is missing from a data directory.
 package enum LogFault: Sendable, Hashable, CustomStringConvertible {
-    /// The disk failed or was full while the node ran: some records were never written.
-    case incomplete
+    /// An earlier process found a file damaged or missing, and ended before a checkpoint replaced it.
+    case earlierDamage
     /// `shardkv backup` failed, or was interrupted.
     case unfinishedBackup
     /// A file that the manifest names.
@@ -10,7 +10,7 @@ package enum LogFault: Sendable, Hashable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .incomplete: "some records were never written: the disk failed, was full or too slow"
+        case .earlierDamage: "a file was damaged or missing when the node last ran"
         case .unfinishedBackup: "the backup was not finished"
         case .unreadable(let error): "\(error)"
         case .damaged(let name, let bytes):

@@ -18,8 +18,8 @@ struct SegmentReader: ~Copyable {
     private var window: FileWindow
     private let entry: Manifest.File
     private let ignoresFlushedMarks: Bool
-    /// The records of the frame that is being read.
-    private var records: [LogRecord] = []
+    /// The entries of the frame that is being read.
+    private var entries: [LogEntry] = []
 
     init(_ file: any DiskFile, _ entry: Manifest.File, ablations: LogAblations = []) throws(DiskError) {
         window = try FileWindow(file)
@@ -39,7 +39,7 @@ struct SegmentReader: ~Copyable {
         return outcome.notes
     }
 
-    mutating func read(_ body: (LogRecord) -> Void) -> Outcome {
+    mutating func read(_ body: (LogEntry) -> Void) -> Outcome {
         var outcome = Outcome()
         // The end of the flushed data. If it is unknown, it is determined at the first bad frame.
         var flushedEnd = entry.end
@@ -58,29 +58,33 @@ struct SegmentReader: ~Copyable {
     }
 
     /// The frame at the outcome's end. False = there is no whole one.
-    private mutating func readFrame(_ outcome: inout Outcome, _ body: (LogRecord) -> Void) -> Bool {
+    private mutating func readFrame(_ outcome: inout Outcome, _ body: (LogEntry) -> Void) -> Bool {
         let position = outcome.end
         guard let frame = frame(at: position),
             var payload = window.bytes(at: position + FrameHeader.size, count: frame.payloadBytes),
             linux_crc32c(0, payload.baseAddress, payload.count) == frame.payloadChecksum
         else { return false }
-        records.removeAll(keepingCapacity: true)
+        entries.removeAll(keepingCapacity: true)
+        var (records, tombstones) = (0, 0)
         var previous = RecordHeader()
         while !payload.isEmpty {
             guard let header = RecordHeader(taking: &payload, after: previous) else { return false }
             previous = header
             let (key, value) = (payload.take(header.keyBytes), payload.take(header.valueBytes))
-            if let record = LogRecord(header, key: key, value: value) {
-                records.append(record)
+            if let entry = LogEntry(header, key: key, value: value) {
+                entries.append(entry)
+                if header.kind != .control { records += 1 }
+                if header.kind == .deleted { tombstones += 1 }
             } else {
+                guard header.kind == .note else { return false }
                 let note = LogNotes.Note(number: header.version.rawValue, bytes: Array(value))
                 outcome.notes.keepNewest(String(decoding: key, as: UTF8.self), note)
             }
         }
         if position >= entry.start {
-            for record in records { body(record) }
-            outcome.records += records.count
-            outcome.tombstones += records.count { $0.kind != .live }
+            for entry in entries { body(entry) }
+            outcome.records += records
+            outcome.tombstones += tombstones
         }
         outcome.flushed = min(position, frame.flushed)
         outcome.end += frame.frameBytes

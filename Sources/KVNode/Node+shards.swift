@@ -1,4 +1,5 @@
 import KVCore
+import KVSharding
 import KVStorage
 import KVWire
 import Synchronization
@@ -13,27 +14,23 @@ extension Node {
     }
 
     /// For threads without a handler.
-    var context: StreamContext {
-        StreamContext(now: environment.now, appender: log.map { .passUnretained($0.appender) })
-    }
+    var context: StreamContext { StreamContext(now: environment.now) }
 
     /// Counts the node's replicas of a shard, so that a position in an old replica is not used in a new one.
     func generation(of shard: Int) -> UInt64 { withStream(shard) { $0.generation } }
 
-    /// Begins to have a replica of a shard: empty, or with the copy that the node has kept.
-    func host(_ shard: Int, usesCopy: Bool) {
-        let copy = usesCopy ? kept[shard] : nil
+    /// Begins to have a replica of a shard: with the copy that the node has kept, or else empty.
+    func host(_ shard: Int) {
+        let copy = kept[shard]
         let store = copy?.store ?? ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
-        let old = replace(shard, with: store, mark: copy?.mark)
+        let old = replace(shard, with: store, from: copy)
         precondition(old == nil, "a shard has one replica")
-        // The disk may still have an erased copy. A checkpoint begins to remove it.
-        if copy == nil { whenKept(shard, since: diskLosses) { _ in } } else { kept.set(nil, of: shard) }
+        kept.set(nil, of: shard)
     }
 
     /// Changes what requests may do. After this returns, no request uses the old state.
     func publish(_ shard: Int, _ publication: Publication) {
         directory.set(publication, of: shard)
-        if publication.joined > 0 { log?.noteStreamStart(publication.streamStart, of: shard) }
         let context = context
         let store = withStream(shard) { stream in
             if stream.store != nil { stream.take(publication, context) }
@@ -48,27 +45,27 @@ extension Node {
         guard let copy = replace(shard, with: nil) else { return }
         // A read that found the store before notices under its stripe's lock that the table has changed.
         copy.store.fence()
-        guard kept[shard] != nil else { return kept.set(copy, of: shard) }
-        // The replica did not begin with the kept copy, and never got so far as to replace it.
-        reclamation.retire(copy.store)
-        log?.outdate(shard)
+        kept.set(copy, of: shard)
     }
 
     /// - Returns: what the shard's replica had.
-    private func replace(_ shard: Int, with store: ShardStore?, mark: CopyMark? = nil) -> KeptCopy? {
+    private func replace(_ shard: Int, with store: ShardStore?, from copy: KeptCopy? = nil) -> KeptCopy? {
         withStream(shard) { stream in
             let (gate, generation, loops) = (stream.gate, stream.generation + 1, stream.loops)
             var old: KeptCopy?
-            if let store = stream.store { old = KeptCopy(store: store, mark: stream.markAtEnd) }
+            if let store = stream.store {
+                old = KeptCopy(store: store, position: stream.position, mark: stream.markAtEnd)
+            }
             stream.countCallBytes(isEnding: true)
             stream = ShardStream(
                 shard: shard,
                 settings: table.settings,
                 gate: gate,
                 generation: generation,
-                store: store
+                store: store,
+                position: copy?.position ?? CopyPosition()
             )
-            stream.mark = mark
+            stream.mark = copy?.mark
             let address = store.map { UInt(bitPattern: Unmanaged.passUnretained($0).toOpaque()) } ?? 0
             gate.pointee.store.store(address, ordering: .sequentiallyConsistent)
             // S4: the loops give up what they hold for the old replica.

@@ -92,8 +92,7 @@ package final class Node: Sendable {
         self.log = log.map {
             NodeLog(
                 $0,
-                found,
-                shardCount: cluster.shardCount,
+                routing: cluster.routing,
                 asideFolder: asideFolder,
                 now: environment.now
             )

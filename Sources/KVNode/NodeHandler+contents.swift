@@ -31,7 +31,7 @@ extension NodeHandler {
                 frames.response(frame.requestID, try keptSet(request, now: now), to: output)
                 return nil
             }
-            guard let kept = node.stores(of: shard).first else {
+            guard let kept = node.copy(of: shard)?.store else {
                 frames.response(frame.requestID, GetShardContentsResponse(), to: output)
                 return nil
             }

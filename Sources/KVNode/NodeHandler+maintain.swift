@@ -23,28 +23,28 @@ extension NodeHandler {
 
     private func sweepIfDue(now: MonotonicTime) -> Int {
         if now < sweepDueAt { return Int(sweepDueAt.milliseconds(since: now)) }
-        let (loopCount, retention) = (node.inboxes.loopCount, node.tombstoneRetention(now: now))
+        let loopCount = node.inboxes.loopCount
         let pause = withStores {
             sweeper.sweep(shardCount: node.shardCount, now: now, planning: index == 0 ? pool : nil) {
                 shard,
                 lag,
                 budget in
                 guard shard % loopCount == index, table.store(shard) != nil else { return nil }
-                return sweep(shard, retention: retention, lag: lag, budget: budget, now: now)
+                return sweep(shard, lag: lag, budget: budget, now: now)
             }
         }
         sweepDueAt = now + UInt64(pause)
         return pause
     }
 
-    private func sweep(_ shard: Int, retention: UInt64, lag: UInt64, budget: Int, now: MonotonicTime) -> SweepResult? {
+    private func sweep(_ shard: Int, lag: UInt64, budget: Int, now: MonotonicTime) -> SweepResult? {
         let (store, removable, mayExpire) = withStream(shard) {
             ($0.store, $0.removableTombstones, $0.role.isPrimary && $0.hasRoom)
         }
         var (keys, bytes) = ([[UInt8]](), 0)
         let result = store?.sweep(
             now: now.milliseconds,
-            tombstoneRetentionMilliseconds: retention,
+            tombstoneRetentionMilliseconds: Sweeper.tombstoneRetentionMilliseconds,
             removable: removable,
             maxExpiryLagMilliseconds: lag,
             budget: budget

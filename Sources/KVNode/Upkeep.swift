@@ -4,8 +4,6 @@ import Synchronization
 /// What a node's ticks keep up to date for its background work.
 struct Upkeep: ~Copyable, Sendable {
     let nextMemoryReport = Atomic(MonotonicTime.zero)
-    /// For how long the disks of other replicas have lacked records, in milliseconds. Tombstones wait for them.
-    let othersUnflushed = Atomic<UInt64>(0)
     private let housekeepingAt = Atomic(MonotonicTime.zero)
 
     /// Whether the streams are due to forget what is old. Returns true once in a `Housekeeping.period`.

@@ -2,10 +2,10 @@ import CLinux
 import Glibc
 package import KVCore
 
-/// Merges many records, in any order, into stores that no other thread knows yet.
+/// Replays many records into stores that no other thread knows yet. The last record of a key wins, whatever its
+/// version. A tombstone removes its key and raises the store's horizon, so dead keys take no memory.
 ///
-/// A disk also has records that the node had dropped long before it stopped, and a full node must be able to start. So
-/// the pool's limit bounds only the values, with an eighth to spare.
+/// A full node must be able to start. So the pool's limit bounds only the values, with an eighth to spare.
 ///
 /// A record first waits in the bin of its stripe. A full bin is merged at once, so its records meet one table while
 /// that is in the cache. They also lie side by side in memory afterwards, which makes the table cheaper to grow.
@@ -21,10 +21,9 @@ package struct BulkLoader: ~Copyable {
         var bytes: Int { MemoryLayout<Self>.stride + (entry.keyCount + Int(entry.valueCount) + 7) & ~7 }
     }
 
-    private let stores: [ShardStore]
+    package private(set) var stores: [ShardStore]
     private let pool: MemoryPool
     private let keyHash: KeyHash
-    private let now: UInt64
     /// Only the used part costs memory. Nil = there is no room for them, and records are merged at once.
     private var bins = Pages.map(bytes: allBinsBytes)
     /// What was added since the last look at the limit.
@@ -47,19 +46,16 @@ package struct BulkLoader: ~Copyable {
     /// How far ahead a bin is loaded while it is emptied.
     private static let aheadBytes = 4096
 
-    /// - Parameters:
-    ///   - stores: of all shards, in order.
-    ///   - now: milliseconds since 1970.
-    package init(stores: [ShardStore], pool: MemoryPool, now: UInt64) {
+    /// - Parameter stores: of all shards, in order.
+    package init(stores: [ShardStore], pool: MemoryPool) {
         self.stores = stores
         self.pool = pool
         keyHash = pool.keyHash
-        self.now = now
     }
 
     deinit { if let bins { Pages.unmap(bins, bytes: Self.allBinsBytes) } }
 
-    /// As `Stripe.merge`. The record is in the store with that index after `finish`.
+    /// The record has taken effect in the store with that index after `finish`.
     package mutating func add(
         to index: Int,
         key: UnsafeRawBufferPointer,
@@ -71,6 +67,7 @@ package struct BulkLoader: ~Copyable {
         uncheckedBytes += key.count + value.count
         if uncheckedBytes >= Self.checkIntervalBytes { checkLimit() }
         if isOverLimit { return }
+        if kind != .live { stores[index].raiseHorizon(to: version) }
         let (fingerprint, hash) = (RoutingHash.fingerprint(key), keyHash(key))
         let stripe = stores[index].stripe(hash)
         let entry = StoredRecordHeader(
@@ -81,9 +78,12 @@ package struct BulkLoader: ~Copyable {
             valueCount: value.count
         )
         let header = Header(entry: entry, stripe: stripe, hash: hash, fingerprint: fingerprint)
-        guard let bins, header.bytes <= Self.maxRecordBytes else { return merge(header, key: key, value: value) }
-        // Stripes lie in a row, and the leading bits of the hash choose a quarter of one.
-        let bin = (Int(bitPattern: stripe.state) / StripeState.bytes * 4 + Int(hash >> 62)) % Self.binCount
+        let bin = Self.bin(stripe, hash)
+        guard let bins, header.bytes <= Self.maxRecordBytes else {
+            // An earlier record of the key may wait there.
+            empty(bin)
+            return merge(header, key: key, value: value)
+        }
         if usedBytes[bin] + header.bytes > Self.binBytes { empty(bin) }
         let start = bins + bin * Self.binBytes + usedBytes[bin]
         let text = UnsafeMutableRawPointer(start.initializeMemory(as: Header.self, to: header) + 1)
@@ -93,9 +93,29 @@ package struct BulkLoader: ~Copyable {
         for line in 1...2 { linux_prefetch(start + header.bytes + 64 * line) }
     }
 
+    /// Gives a key's value a new version and deadline, if it has the version `previous`.
+    package mutating func renew(
+        in index: Int,
+        key: UnsafeRawBufferPointer,
+        from previous: Version,
+        to version: Version,
+        expiresAt: UInt64
+    ) {
+        let (fingerprint, hash) = (RoutingHash.fingerprint(key), keyHash(key))
+        let stripe = stores[index].stripe(hash)
+        empty(Self.bin(stripe, hash))
+        stripe.renew(key, hash: hash, fingerprint: fingerprint, from: previous, to: version, expiresAt: expiresAt)
+    }
+
+    /// Frees the store with that index, and goes on with another one.
+    package mutating func replaceStore(at index: Int, with store: ShardStore) {
+        emptyAll()
+        stores[index] = store
+    }
+
     /// Merges the records that still wait, and shrinks tables that expected more.
     package mutating func finish() {
-        for bin in 0..<Self.binCount { empty(bin) }
+        emptyAll()
         for store in stores { store.forEachStripe { $0.shrinkAll() } }
     }
 
@@ -105,7 +125,7 @@ package struct BulkLoader: ~Copyable {
         guard limit > 0 else { return }
         // While the bins are emptied, their records take memory twice.
         if let memory = bins, pool.allocatedBytes + 2 * Self.allBinsBytes > limit {
-            for bin in 0..<Self.binCount { empty(bin) }
+            emptyAll()
             Pages.unmap(memory, bytes: Self.allBinsBytes)
             bins = nil
         }
@@ -115,6 +135,13 @@ package struct BulkLoader: ~Copyable {
         }
         isOverLimit = leastBytes > limit
     }
+
+    /// Stripes lie in a row, and the leading bits of the hash choose a quarter of one.
+    private static func bin(_ stripe: Stripe, _ hash: UInt64) -> Int {
+        (Int(bitPattern: stripe.state) / StripeState.bytes * 4 + Int(hash >> 62)) % binCount
+    }
+
+    private mutating func emptyAll() { for bin in 0..<Self.binCount { empty(bin) } }
 
     private mutating func empty(_ bin: Int) {
         guard let bins else { return }
@@ -153,17 +180,11 @@ package struct BulkLoader: ~Copyable {
     }
 
     private mutating func merge(_ header: Header, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
-        let outcome = header.stripe.merge(
-            key: key,
-            hash: header.hash,
-            fingerprint: header.fingerprint,
-            value: value,
-            version: header.entry.version,
-            expiresAt: header.entry.deadline,
-            kind: header.entry.kind,
-            ignoresLimit: true,
-            now: now
-        )
-        if case .outOfMemory = outcome { isComplete = false }
+        let (stripe, hash) = (header.stripe, header.hash)
+        if !header.entry.isLive {
+            stripe.remove(key, hash: hash)
+        } else if !stripe.overwrite(header.entry, key: key, hash: hash, fingerprint: header.fingerprint, value: value) {
+            isComplete = false
+        }
     }
 }

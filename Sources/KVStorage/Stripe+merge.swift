@@ -49,6 +49,45 @@ extension Stripe {
         return .stored
     }
 
+    /// Stores a value in the place of whatever the key has, at any limit. False = the system has no memory.
+    func overwrite(
+        _ header: StoredRecordHeader,
+        key: UnsafeRawBufferPointer,
+        hash: UInt64,
+        fingerprint: UInt64,
+        value: UnsafeRawBufferPointer
+    ) -> Bool {
+        guard let slot = slot(key, hash: hash) else {
+            return insert(header, key: key, hash: hash, fingerprint: fingerprint, value: value, headroom: .unlimited)
+                == .stored
+        }
+        guard replace(slot, with: header, fingerprint: fingerprint, value: value, ignoresLimit: true) else {
+            return false
+        }
+        Segment(reference(hash))?.header.pointee.note(header)
+        return true
+    }
+
+    /// Gives the key's value a new version and deadline, if it has the version `previous`.
+    func renew(
+        _ key: UnsafeRawBufferPointer,
+        hash: UInt64,
+        fingerprint: UInt64,
+        from previous: Version,
+        to version: Version,
+        expiresAt: UInt64
+    ) {
+        guard let slot = slot(key, hash: hash) else { return }
+        let (entry, old) = (slot.pointee.entry, slot.pointee.entry.header.pointee)
+        guard old.isLive, old.version == previous else { return }
+        var header = old
+        (header.version, header.deadline) = (version, expiresAt)
+        entry.header.pointee = header
+        slot.pointee = Slot(entry, tag: slot.pointee.tag, time: SlotTime(header))
+        state.pointee.digests.replace(old, with: header, fingerprint)
+        Segment(reference(hash))?.header.pointee.note(header)
+    }
+
     private func insert(
         _ header: StoredRecordHeader,
         key: UnsafeRawBufferPointer,

@@ -35,7 +35,7 @@ struct DataDirectory: Sendable {
         do throws(LogError) {
             let disk = try disk(path)
             let recovery = try Recovery(disk: disk, identity: LogIdentity(cluster: cluster, node: node))
-            let found = try FoundRecords(recovery, pool: pool, routing: routing, now: SteadyClock().now)
+            let found = try FoundRecords(recovery, pool: pool, routing: routing)
             let report = recovery.report
             let count = report.files.reduce(0) { $0 + $1.records }
             logger.info("read \(count) records from \(path)")

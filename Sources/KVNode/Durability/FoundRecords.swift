@@ -3,92 +3,118 @@ package import KVDiskLog
 package import KVSharding
 package import KVStorage
 
-/// The records that a node finds on its disk at its start, by shard. The views decide whether they are used (R10).
+/// The copies of shards that a node finds on its disk at its start. The views decide whether they are used (R10).
 package struct FoundRecords: Sendable {
-    private let stores: [Int: ShardStore]
+    /// What the log has said of one shard so far.
+    private struct Trace {
+        /// Nil = the node has no copy.
+        var position: CopyPosition?
+        /// The greatest version of the copy's records and positions.
+        var newest = Version.none
+
+        mutating func noteRecord(_ version: Version) {
+            newest = max(newest, version)
+            // A checkpoint has a shard's position behind its records.
+            let known = position ?? CopyPosition(isMixed: true)
+            position = known.isMixed ? known : CopyPosition(version: max(known.version, version))
+        }
+
+        mutating func note(_ next: CopyPosition) { (position, newest) = (next, max(newest, next.version)) }
+    }
+
+    /// By shard. A copy may have a position and no records.
+    let copies: [Int: KeptCopy]
+    /// For each copy, the view of its newest record or position.
+    package let newestViews: [Int: UInt64]
     /// As the node registers it.
     package let disk: NodeRegistration.Disk
-    /// For each shard, the newest version of its records.
-    private let newestVersions: [Version]
-    /// For each shard, `NodeNote.streamStarts`.
-    private let streamStarts: [UInt64]
+    /// The log was closed cleanly and is whole: it has all that the last process had in memory.
+    package let wasClosed: Bool
 
-    var copies: [Int: KeptCopy] {
-        Dictionary(
-            uniqueKeysWithValues: stores.map { shard, store in
-                let mark = CopyMark(version: newestVersions[shard - 1], hasDiskDeadlines: true)
-                return (shard, KeptCopy(store: store, mark: mark, isByWallClock: true))
-            }
-        )
-    }
+    /// By shard. On a damaged disk every shard has a mixed copy without a position.
+    package var positions: [Int: CopyPosition] { copies.mapValues(\.position) }
 
-    var origins: [Int: CopyOrigin] {
-        Dictionary(
-            uniqueKeysWithValues: stores.keys.map { shard in
-                let streamStart = shard <= streamStarts.count ? streamStarts[shard - 1] : 0
-                return (shard, CopyOrigin(streamStart: streamStart, newestView: newestVersions[shard - 1].view))
-            }
-        )
-    }
+    var origins: [Int: CopyOrigin] { newestViews.mapValues { CopyOrigin(streamStart: $0, newestView: $0) } }
 
     /// Live records by shard.
-    package var liveCounts: [Int: Int] { stores.mapValues { $0.statistics.liveCount } }
+    package var liveCounts: [Int: Int] { copies.mapValues { $0.store.statistics.liveCount } }
 
-    /// Reads all that the disk holds; the greatest version of each key stays.
+    /// Replays all that the disk holds, in order.
     /// - Parameters:
     ///   - pool: the node's.
     ///   - bucketCount: as the node's.
-    ///   - now: the steady clock.
-    package init(
-        _ recovery: Recovery,
-        pool: MemoryPool,
-        routing: KeyRouting,
-        bucketCount: Int? = nil,
-        now: MonotonicTime
-    )
-        throws(LogError)
+    package init(_ recovery: Recovery, pool: MemoryPool, routing: KeyRouting, bucketCount: Int? = nil) throws(LogError)
     {
         let shardCount = routing.shardCount
         let bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: shardCount)
-        let stores = (1...shardCount).map { _ in
-            ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
+        let counts = NodeNote.numbers(recovery.hint(NodeNote.recordCounts) ?? [])
+        func makeStore(at index: Int) -> ShardStore {
+            let store = ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
+            if index < counts.count { store.expect(min(Int(clamping: counts[index]), recovery.bytes / 8)) }
+            return store
         }
-        for (store, count) in zip(stores, NodeNote.numbers(recovery.hint(NodeNote.recordCounts) ?? [])) {
-            store.expect(min(Int(clamping: count), recovery.bytes / 8))
-        }
-        var newestVersions = [Version](repeating: .none, count: shardCount)
-        // Their first reader has exclusive access to the records, or compares them first.
-        var loader = BulkLoader(stores: stores, pool: pool, now: now.milliseconds)
+        var traces = [Trace](repeating: Trace(), count: shardCount)
+        var loader = BulkLoader(stores: (0..<shardCount).map(makeStore), pool: pool)
         while loader.isComplete, !loader.isOverLimit,
-            recovery.loadNext({ record in
-                let index = routing.shard(of: record.key) - 1
-                newestVersions[index] = max(newestVersions[index], record.version)
-                loader.add(
-                    to: index,
-                    key: record.key,
-                    value: record.value,
-                    version: record.version,
-                    expiresAt: record.deadline,
-                    kind: record.kind
-                )
+            recovery.loadNext({ entry in
+                switch entry {
+                case .record(let record):
+                    let index = routing.shard(of: record.key) - 1
+                    traces[index].noteRecord(record.version)
+                    loader.add(
+                        to: index,
+                        key: record.key,
+                        value: record.value,
+                        version: record.version,
+                        expiresAt: record.deadline,
+                        kind: record.kind
+                    )
+                case .renewal(let renewal):
+                    let index = routing.shard(of: renewal.key) - 1
+                    traces[index].noteRecord(renewal.version)
+                    loader.renew(
+                        in: index,
+                        key: renewal.key,
+                        from: renewal.previous,
+                        to: renewal.version,
+                        expiresAt: renewal.deadline
+                    )
+                case .shard(let shard, let event):
+                    let index = shard - 1
+                    guard traces.indices.contains(index) else { return }
+                    switch event {
+                    case .isAt(let version): traces[index].note(CopyPosition(version: version))
+                    case .isMixed(let version): traces[index].note(CopyPosition(version: version, isMixed: true))
+                    case .horizon(let version): loader.stores[index].raiseHorizon(to: version)
+                    case .isErased:
+                        traces[index] = Trace()
+                        loader.replaceStore(at: index, with: makeStore(at: index))
+                    }
+                }
             })
         {}
         if loader.isOverLimit { throw .overLimit(bytes: pool.limitBytes) }
         loader.finish()
         guard loader.isComplete else { throw .noMemory }
-        self.newestVersions = newestVersions
-        let notes = recovery.notes
-        for (store, horizon) in zip(stores, NodeNote.numbers(notes[NodeNote.horizons] ?? [])) {
-            store.raiseHorizon(to: Version(rawValue: horizon))
+        let report = recovery.report
+        var copies: [Int: KeptCopy] = [:]
+        for (index, trace) in traces.enumerated() {
+            guard let position = report.faults.isEmpty ? trace.position : CopyPosition(isMixed: true) else { continue }
+            let mark = CopyMark(version: position.isMixed ? trace.newest : position.version, hasDiskDeadlines: true)
+            copies[index + 1] = KeptCopy(
+                store: loader.stores[index],
+                position: position,
+                mark: mark,
+                isByWallClock: true
+            )
         }
-        streamStarts = NodeNote.numbers(notes[NodeNote.streamStarts] ?? [])
-        let faults = recovery.report.faults
+        self.copies = copies
+        newestViews = Dictionary(uniqueKeysWithValues: copies.keys.map { ($0, traces[$0 - 1].newest.view) })
+        wasClosed = report.hasEverything
         disk = NodeRegistration.Disk(
-            incarnations: NodeNote.numbers(notes[NodeNote.incarnation] ?? []),
-            state: faults.isEmpty ? .whole : faults == [.incomplete] ? .incomplete : .damaged
+            incarnations: NodeNote.numbers(recovery.notes[NodeNote.incarnation] ?? []),
+            state: report.faults.isEmpty ? .whole : .damaged
         )
-        self.stores = Dictionary(uniqueKeysWithValues: stores.enumerated().map { ($0.offset + 1, $0.element) })
-            .filter { $0.value.statistics != ShardStatistics() || !$0.value.horizon.isNone }
     }
 }
 

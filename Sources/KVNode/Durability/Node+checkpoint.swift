@@ -1,6 +1,6 @@
 import KVCore
-import KVDiskLog
-import KVSharding
+package import KVDiskLog
+package import KVSharding
 import KVStorage
 import Synchronization
 
@@ -11,9 +11,8 @@ struct CheckpointRun {
     let appender: LogAppender
     /// The shard that is being written; 0 = none yet.
     var shard = 0
-    /// Its stores that are not written yet, and the position in the first one. What comes into another store is in the
-    /// log behind the checkpoint's beginning.
-    var stores: [ShardStore] = []
+    /// Its store; nil = it is written. What comes into a later store is in the log behind the checkpoint's beginning.
+    var store: ShardStore?
     var cursor = ScanCursor.start
 }
 
@@ -56,14 +55,13 @@ extension Node {
             }
             do throws(DiskError) {
                 if try !advance(&run!, log) { return true }
-                noteHorizons(log)
                 // An entry of which the checkpoint has a part is whole in the log once its shard's lock is free.
                 for shard in 1...shardCount { withStream(shard) { _ in } }
                 try run!.files.finish()
-                log.checkpointEnded(run!.number, isComplete: true)
+                log.checkpointIsInstalled(run!.number)
             } catch {
                 run!.files.cancel()
-                failed(run!.number, error, log)
+                failed(error, log)
             }
             run = nil
             return false
@@ -71,46 +69,32 @@ extension Node {
     }
 
     private func beginCheckpoint(_ log: NodeLog, isWanted: Bool) -> CheckpointRun? {
-        // A complete checkpoint claims that no record is missing. So wait until other disks have supplied the missing
-        // ones.
-        if log.hasFoundLess, replication.withLock(\.isDiskAwaited) { return nil }
         let isWorthIt = log.records.wantsCheckpoint(liveBytes: pool.allocatedBytes)
         if let shortage = log.shortage.withLock({ $0 }), environment.now < shortage.retryAt { return nil }
-        guard isWanted || isWorthIt || log.needsCheckpoint || hasGivenShardsAway(log) else {
+        guard isWanted || isWorthIt || log.needsCheckpoint else {
             log.shortage.withLock { $0 = nil }
             return nil
         }
-        let number = log.checkpointBegins(now: environment.now)
+        let number = log.checkpointBegins()
         do throws(DiskError) {
             let files = try log.records.beginCheckpoint(bytes: checkpointBytes)
             log.shortage.withLock { $0 = nil }
             return CheckpointRun(number: number, files: files, appender: files.makeAppender())
         } catch {
-            failed(number, error, log)
+            failed(error, log)
             return nil
         }
     }
 
-    private func failed(_ number: Int, _ error: DiskError, _ log: NodeLog) {
-        log.checkpointEnded(number, isComplete: false)
+    private func failed(_ error: DiskError, _ log: NodeLog) {
         guard error.isFull else { return }
         let bytes = checkpointBytes
         log.shortage.withLock { $0 = (bytes, environment.now + Self.retryMilliseconds) }
     }
 
-    /// Whether all planned moves are over and the disk still has records of shards that left. A restore from it would
-    /// bring back keys that their new nodes have deleted.
-    private func hasGivenShardsAway(_ log: NodeLog) -> Bool {
-        let outdated = log.outdatedShards
-        guard !outdated.isEmpty, let map = replication.withLock({ $0.map }) else { return false }
-        let isForeign = { (shard: Int) in !map.members(of: shard).contains(self.name) }
-        return outdated.contains(where: isForeign)
-            && !(1...shardCount).contains { table.store($0) != nil && isForeign($0) }
-    }
-
     /// About what the records take on the disk. The keys of tombstones are not counted anywhere, so they are guessed.
     private var checkpointBytes: Int {
-        sums { $0.liveBytes + 24 * $0.liveCount + 48 * $0.tombstoneCount }.reduce(0, +)
+        statistics.reduce(0) { $0 + $1.liveBytes + 24 * $1.liveCount + 48 * $1.tombstoneCount }
     }
 
     /// Tells the next start how large its tables will be, whenever the memory has changed by a sixteenth.
@@ -118,24 +102,23 @@ extension Node {
         let (bytes, noted) = (pool.allocatedBytes, log.countedAtBytes.load(ordering: .relaxed))
         guard abs(bytes - noted) > noted / 16 else { return }
         log.countedAtBytes.store(bytes, ordering: .relaxed)
-        let counts = sums { $0.liveCount + $0.tombstoneCount }
-        log.records.setNote(NodeNote.recordCounts, to: NodeNote.bytes(counts.map { UInt64($0) }))
+        log.records.setNote(NodeNote.recordCounts, to: NodeNote.bytes(statistics.map { UInt64($0.liveCount) }))
     }
 
-    /// For each shard, over its replica and its kept copy.
-    private func sums(_ amount: (ShardStatistics) -> Int) -> [Int] {
-        (1...shardCount).map { stores(of: $0).reduce(0) { $0 + amount($1.statistics) } }
+    /// For each shard, of its replica or its kept copy.
+    private var statistics: [ShardStatistics] {
+        (1...shardCount).map { copy(of: $0)?.store.statistics ?? ShardStatistics() }
     }
 
     /// - Returns: whether all shards are written.
     private func advance(_ run: inout CheckpointRun, _ log: NodeLog) throws(DiskError) -> Bool {
         if !run.files.hasRoom { try run.files.write() }
-        if run.stores.isEmpty {
+        if run.store == nil {
             if run.shard == shardCount { return true }
             run.shard += 1
-            run.stores = stores(of: run.shard)
+            run.store = copy(of: run.shard)?.store
         }
-        guard let store = run.stores.first else { return false }
+        guard let store = run.store else { return false }
         let next = withStores { () -> ScanCursor? in
             let (start, work) = (environment.stopwatch, environment.workNanoseconds)
             defer {
@@ -149,11 +132,18 @@ extension Node {
             return writeSlice(of: store, run.shard, from: run.cursor, to: run.appender, log)
         }
         run.cursor = next ?? .start
-        if next == nil { run.stores.removeFirst() }
+        guard next == nil else { return false }
+        run.store = nil
+        // Read after the sweep: the horizon covers the tombstones that went before the sweep saw them. The log replays
+        // all changes of the position since the checkpoint's beginning.
+        if let copy = copy(of: run.shard) {
+            run.appender.append(ShardEvent(copy.loggedPosition), of: run.shard)
+            run.appender.append(.horizon(copy.store.horizon), of: run.shard)
+        }
         return false
     }
 
-    /// Appends the next records of one of a shard's stores. Call it in `withStores`.
+    /// Appends the next records of a shard's store. Call it in `withStores`.
     /// - Returns: where the next slice begins; nil = the store is written, or retired.
     func writeSlice(
         of store: ShardStore,
@@ -173,40 +163,14 @@ extension Node {
             return true
         }
     }
-
-    /// Notes for each shard the version of the newest tombstone that the checkpoint lacks.
-    private func noteHorizons(_ log: NodeLog) {
-        replication.withLock { _ in
-            let horizons = (1...shardCount).map { shard -> UInt64 in
-                let store = withStream(shard) { $0.store }
-                return max(store?.horizon.rawValue ?? 0, kept[shard]?.store.horizon.rawValue ?? 0)
-            }
-            log.records.setNote(NodeNote.horizons, to: NodeNote.bytes(horizons))
-        }
-    }
-
-    /// R11: a horizon that came with a copy reaches the disk with the copy's records. The coordinator's lock orders the
-    /// changes of the note.
-    func noteHorizon(_ version: Version, of shard: Int) {
-        guard let log else { return }
-        replication.withLock { _ in
-            var horizons: [UInt64] = NodeNote.numbers(log.records.note(NodeNote.horizons) ?? [])
-            if horizons.count != shardCount { horizons = [UInt64](repeating: 0, count: shardCount) }
-            guard version.rawValue > horizons[shard - 1] else { return }
-            horizons[shard - 1] = version.rawValue
-            log.records.setNote(NodeNote.horizons, to: NodeNote.bytes(horizons))
-        }
-    }
 }
 
 /// Small facts that the log keeps beside the records.
 enum NodeNote {
     /// The last incarnation that wrote to the disk.
     static let incarnation = "incarnation"
-    /// The version of each shard's newest removed tombstone.
-    static let horizons = "horizons"
-    /// For each shard, the first view of the stream to which the disk's records belong.
-    static let streamStarts = "stream-starts"
+    /// The number of shards, and whether keys have hash tags.
+    static let routing = "routing"
     /// About how many records each shard has.
     static let recordCounts = "record-counts"
 
@@ -220,5 +184,14 @@ enum NodeNote {
                 UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: $0, as: UInt64.self))
             }
         }
+    }
+}
+
+extension Recovery {
+    /// How the directory's keys belong to its shards; nil = it is a backup. Everything must have been loaded.
+    package var routing: KeyRouting? {
+        let numbers = NodeNote.numbers(notes[NodeNote.routing] ?? [])
+        guard numbers.count == 2, numbers[0] > 0 else { return nil }
+        return KeyRouting(shardCount: Int(clamping: numbers[0]), hashTags: numbers[1] != 0)
     }
 }

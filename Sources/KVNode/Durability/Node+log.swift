@@ -29,7 +29,7 @@ extension Node {
             completion()
         }
         guard let log else { return end(isDurable: false) }
-        log.whenFlushed(lossCount: flushes.compactMap(\.lossCount).min() ?? diskLosses, end)
+        log.whenFlushed(isForWrite: true, end)
     }
 
     /// R17: tells the coordinator how the disk does. Called at each tick.
@@ -37,40 +37,12 @@ extension Node {
         guard let log else { return }
         let isHung = log.countWaiting(milliseconds: ReplicationTimes.tick) >= times.diskHang
         let condition = DiskCondition(
-            works: log.records.state.takesLiveRecords && !isHung,
+            works: log.records.state == .healthy && !isHung,
             isBehind: log.unflushed(now: environment.now) > times.diskLag
         )
         if condition != replication.withLock({ $0.disk }) { step(.disk(condition)) }
         guard isHung else { return }
         step(.diskFailed((1...shardCount).filter { withStream($0) { $0.flushAsked > $0.disk.flushed } }))
-    }
-
-    /// How often this node's disk has dropped records.
-    var diskLosses: Int { log?.records.lossCount ?? 0 }
-
-    /// R14: calls back when this node's disk would bring back what its memory has of a shard, and nothing else. While
-    /// the disk fails or is full, that waits.
-    /// - Parameters:
-    ///   - losses: `diskLosses` before the first record that matters.
-    ///   - completion: false = the disk works, but has dropped records: they have to come again.
-    func whenKept(_ shard: Int, since losses: Int, _ completion: @escaping @Sendable (_ isKept: Bool) -> Void) {
-        guard let log, !ablations.contains(.kept) else { return completion(true) }
-        log.whenFlushed(shard, lossCount: losses) { [self] isKept in
-            if isKept || log.records.state.takesLiveRecords { return completion(isKept) }
-            environment.after(milliseconds: times.heartbeat) { self.whenKept(shard, since: losses, completion) }
-        }
-    }
-
-    /// How far a disk may be behind before tombstones wait for it.
-    private static let maxDiskLag: UInt64 = 10_000
-
-    /// How long tombstones stay at least: until they are on the disks of all replicas, and no checkpoint needs them.
-    func tombstoneRetention(now: MonotonicTime) -> UInt64 {
-        let retention = Sweeper.tombstoneRetentionMilliseconds
-        if ablations.contains(.tombstones) { return retention }
-        let behind = max(log?.unflushed(now: now) ?? 0, upkeep.othersUnflushed.load(ordering: .relaxed))
-        let checkpoint = log.map { now.milliseconds(since: $0.checkpointStart) } ?? 0
-        return max(retention + checkpoint, behind + Self.maxDiskLag)
     }
 
     /// What is wrong with the disk; nil = nothing.

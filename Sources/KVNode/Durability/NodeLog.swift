@@ -7,15 +7,11 @@ import Synchronization
 final class NodeLog: Sendable {
     /// A callback that waits until all earlier records of the log are on the disk.
     private struct Barrier: Sendable {
-        /// If set, the barrier also waits until the disk has no outdated record of this shard.
-        let shard: Int?
+        /// A durable write waits, and not a copy.
+        let isForWrite: Bool
         /// The flushes that had begun before.
         let flushCount: Int
-        /// The records that had been dropped by then.
-        let lossCount: Int
         let completion: @Sendable (_ isDurable: Bool) -> Void
-
-        func needsCheckpoint(_ outdated: [Int: Int]) -> Bool { shard.map { outdated[$0] != nil } ?? false }
     }
 
     private struct State {
@@ -23,15 +19,10 @@ final class NodeLog: Sendable {
         var flushCount = 0
         /// The flushes that have failed in a row.
         var failureCount = 0
-        /// A write has asked for the next flush.
+        /// Something has asked for the next flush.
         var isFlushWanted = false
         /// For how long durable writes have waited without the end of a flush, in milliseconds.
         var waited: UInt64 = 0
-        /// `NodeNote.streamStarts`, and whether the log has to note it again.
-        var streamStarts: [UInt64]
-        var hasNewStreamStart = false
-        /// Shards of which the disk has records that count no more, and the checkpoint that leaves them out.
-        var outdated: [Int: Int] = [:]
         /// The checkpoints that have begun.
         var checkpointCount = 0
         /// The checkpoint that writes all deadlines anew, because the wall clock was set.
@@ -40,12 +31,9 @@ final class NodeLog: Sendable {
     }
 
     let records: RecordLog
-    /// Some records were missing on the disk at the start.
-    let hasFoundLess: Bool
     let asideFolder: (any AsideFolder)?
     let aside = Mutex(AsideWork())
-    /// For threads without a handler, which take turns (`Node.withStores`).
-    let appender: LogAppender
+    private let appenders: [LogAppender]
     let checkpoint = Mutex<CheckpointRun?>(nil)
     let slices = Mutex(CheckpointSlices())
     /// The memory of all records when they were last counted for `NodeNote.recordCounts`.
@@ -54,56 +42,52 @@ final class NodeLog: Sendable {
     let shortage = Mutex<(bytes: Int, retryAt: MonotonicTime)?>(nil)
     /// The operator has been told that the disk lacks records.
     let isReported = Atomic(false)
-    private let state: Mutex<State>
-    /// When the disk last had everything, and when the checkpoint under way began.
+    private let state = Mutex(State())
+    /// When the disk last had everything.
     private let completeAt: Atomic<MonotonicTime>
-    private let checkpointAt = Atomic(MonotonicTime.max)
 
     /// How far the wall clock is ahead of the steady one, in milliseconds. The disk has deadlines by the wall clock,
     /// because the next process has another steady clock.
     private let wallAhead = Atomic<Int64>(0)
     /// The same when all deadlines were last written. A greater difference than the tolerance is worth a checkpoint.
     private let wallAheadOnDisk = Atomic<Int64>(0)
+    /// Enough that event loops rarely meet at one. One for each of thousands of shards would make small frames.
+    private static let maxAppenders = 8
     /// Writes wait for so many flushes that fail.
     private static let maxFailures = 4
     private static let wallToleranceMilliseconds: UInt64 = 1000
 
     init(
         _ records: RecordLog,
-        _ found: FoundRecords?,
-        shardCount: Int,
+        routing: KeyRouting,
         asideFolder: (any AsideFolder)?,
         now: MonotonicTime
     ) {
         self.records = records
-        hasFoundLess = found.map { $0.disk.state != .whole } ?? false
         self.asideFolder = asideFolder
-        appender = records.makeAppender()
-        let noted = NodeNote.numbers(records.note(NodeNote.streamStarts) ?? [])
-        state = Mutex(State(streamStarts: (0..<shardCount).map { $0 < noted.count ? noted[$0] : 0 }))
+        appenders = (0..<min(routing.shardCount, Self.maxAppenders)).map { _ in records.makeAppender() }
+        records.setNote(NodeNote.routing, to: NodeNote.bytes([UInt64(routing.shardCount), routing.hashTags ? 1 : 0]))
         completeAt = Atomic(now)
     }
+
+    /// A shard always has the same appender, so its entries stay in order.
+    func appender(of shard: Int) -> LogAppender { appenders[shard % appenders.count] }
 
     /// - Parameter wakeUp: called when something waits for the disk.
     func onWaiting(_ wakeUp: (@Sendable () -> Void)?) { state.withLock { $0.wakeUp = wakeUp } }
 
     /// Calls back after the next flush that covers all that is in the log now.
-    /// - Parameters:
-    ///   - shard: nothing outdated of it may be on the disk any more either: that may take a checkpoint.
-    ///   - lossCount: the log's, before the first record that matters.
-    func whenFlushed(
-        _ shard: Int? = nil,
-        lossCount: Int,
-        _ completion: @escaping @Sendable (_ isDurable: Bool) -> Void
-    ) {
-        let wakeUp = state.withLock { state in
-            let flushCount = state.flushCount
-            state.barriers.append(
-                Barrier(shard: shard, flushCount: flushCount, lossCount: lossCount, completion: completion)
-            )
-            defer { state.isFlushWanted = true }
-            return state.isFlushWanted && shard == nil ? nil : state.wakeUp
+    /// - Parameter completion: false = the disk fails, or lacks records until a checkpoint is complete.
+    func whenFlushed(isForWrite: Bool, _ completion: @escaping @Sendable (_ isDurable: Bool) -> Void) {
+        state.withLock { state in
+            state.barriers.append(Barrier(isForWrite: isForWrite, flushCount: state.flushCount, completion: completion))
         }
+        flushSoon()
+    }
+
+    /// Wakes the thread that flushes.
+    func flushSoon() {
+        let wakeUp = state.withLock { exchange(&$0.isFlushWanted, with: true) ? nil : $0.wakeUp }
         wakeUp?()
     }
 
@@ -112,25 +96,21 @@ final class NodeLog: Sendable {
         let number = state.withLock { state in
             state.flushCount += 1
             state.isFlushWanted = false
-            if exchange(&state.hasNewStreamStart, with: false) {
-                records.setNote(NodeNote.streamStarts, to: NodeNote.bytes(state.streamStarts))
-            }
             return state.flushCount
         }
         let isFlushed = records.flush(now: now.milliseconds)
+        let isDurable = isFlushed && !records.hasGap
         if records.state == .healthy { completeAt.store(now, ordering: .relaxed) }
         let barriers = state.withLock { state in
             state.failureCount = isFlushed ? 0 : state.failureCount + 1
             guard isFlushed || state.failureCount >= Self.maxFailures else { return [Barrier]() }
             state.waited = 0
-            let outdated = state.outdated
-            let isOver = { (barrier: Barrier) in barrier.flushCount < number && !barrier.needsCheckpoint(outdated) }
+            let isOver = { (barrier: Barrier) in barrier.flushCount < number }
             let barriers = state.barriers.filter(isOver)
             state.barriers.removeAll(where: isOver)
             return barriers
         }
-        let lossCount = records.lossCount
-        for barrier in barriers { barrier.completion(isFlushed && barrier.lossCount == lossCount) }
+        for barrier in barriers { barrier.completion(isDurable) }
     }
 
     /// How long the disk has been behind the memory, in milliseconds.
@@ -140,7 +120,7 @@ final class NodeLog: Sendable {
     /// - Returns: for how long durable writes have waited without the end of a flush, in milliseconds.
     func countWaiting(milliseconds: UInt64) -> UInt64 {
         state.withLock { state in
-            state.waited = state.barriers.contains { $0.shard == nil } ? state.waited + milliseconds : 0
+            state.waited = state.barriers.contains(where: \.isForWrite) ? state.waited + milliseconds : 0
             return state.waited
         }
     }
@@ -164,51 +144,20 @@ final class NodeLog: Sendable {
         return WallTime(milliseconds: UInt64(max(1, wall)))
     }
 
-    // MARK: Copies
-
-    /// The disk's records of the shard belong to this stream from now on.
-    func noteStreamStart(_ view: UInt64, of shard: Int) {
-        state.withLock { state in
-            if exchange(&state.streamStarts[shard - 1], with: view) != view { state.hasNewStreamStart = true }
-        }
-    }
-
-    /// The node has given up records of a shard that are still on its disk. If it gets the shard again, they must not
-    /// come back.
-    func outdate(_ shard: Int) { state.withLock { $0.outdated[shard] = $0.checkpointCount + 1 } }
-
-    var outdatedShards: [Int] { state.withLock { Array($0.outdated.keys) } }
-
     // MARK: Checkpoints
 
-    /// A replica waits for one, or the deadlines on the disk are wrong.
-    var needsCheckpoint: Bool {
-        state.withLock { state in
-            state.clockCheckpoint != nil || state.barriers.contains { $0.needsCheckpoint(state.outdated) }
-        }
-    }
-
-    /// When the checkpoint under way began: until it is complete, tombstones stay that are not much older
-    /// (docs/log.md).
-    var checkpointStart: MonotonicTime { checkpointAt.load(ordering: .relaxed) }
+    /// The deadlines on the disk are wrong.
+    var needsCheckpoint: Bool { state.withLock { $0.clockCheckpoint != nil } }
 
     /// - Returns: the checkpoint's number.
-    func checkpointBegins(now: MonotonicTime) -> Int {
-        checkpointAt.store(now, ordering: .sequentiallyConsistent)
-        return state.withLock { state in
+    func checkpointBegins() -> Int {
+        state.withLock { state in
             state.checkpointCount += 1
             return state.checkpointCount
         }
     }
 
-    func checkpointEnded(_ number: Int, isComplete: Bool) {
-        checkpointAt.store(.max, ordering: .relaxed)
-        guard isComplete else { return }
-        let wakeUp = state.withLock { state in
-            state.outdated = state.outdated.filter { $0.value > number }
-            if let wanted = state.clockCheckpoint, wanted <= number { state.clockCheckpoint = nil }
-            return state.wakeUp
-        }
-        wakeUp?()
+    func checkpointIsInstalled(_ number: Int) {
+        state.withLock { if let wanted = $0.clockCheckpoint, wanted <= number { $0.clockCheckpoint = nil } }
     }
 }

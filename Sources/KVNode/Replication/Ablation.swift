@@ -38,10 +38,14 @@ package enum Ablation: String, Sendable, CaseIterable {
     case newestCopy = "newest-copy"
     /// R12: a process starts without asking the running ones.
     case admission
-    /// R14: a replica joins before its disk has what it copied, and nothing else.
+    /// R14: a replica joins before its disk has what it copied.
     case kept
-    /// R14: tombstones are removed though a disk may still have the values that they hide.
-    case tombstones
+    /// R14: a joining replica does not log that it is mixed.
+    case mixedMark = "mixed-mark"
+    /// R14: an entry without records leaves no trace in the log.
+    case positionRecord = "position-record"
+    /// R14: the log does not say that a copy is erased.
+    case erasedMark = "erased-mark"
     /// R14: a durable write waits only for the primary's disk.
     case flushed
     /// R15: a dropped replica erases its records.

@@ -1,5 +1,4 @@
 import KVCore
-import KVDiskLog
 import KVStorage
 import KVWire
 import Synchronization
@@ -11,7 +10,7 @@ import Synchronization
 /// 2. Find the suspects. An exact mark lists them, unless the member has removed a newer tombstone. Otherwise they are
 ///    the records of all buckets whose digests differ.
 /// 3. Copy the buckets of the suspects. The member's record replaces a suspect, whatever its version.
-/// 4. Remove the suspects that the member lacks. The disk forgets them before the replica becomes a member.
+/// 4. Remove the suspects that the member lacks. The log gets a tombstone for each.
 ///
 /// A suspect from before the shard lost its memory may be a write that the members' disks lacked. If the member has
 /// nothing newer, the suspect stays, and the catch-up fails, so that the copy is set aside (R16).
@@ -81,7 +80,9 @@ final class CatchUp: Sendable {
         if mark.isExact && hasAllTombstones { return completion(.success(())) }
         // Digests show no tombstones.
         hasComparedDigests.store(true, ordering: .relaxed)
-        copier.copy(ShardCopy(part: .digests, view: view), visit: compare) { [self] result in
+        let askedAt = node.environment.now
+        copier.copy(ShardCopy(part: .digests, view: view), visit: { self.compare($0, askedAt: askedAt) }) {
+            [self] result in
             let (buckets, hasWrongDeadlines) = (buckets.withLock { $0 }, hasWrongDeadlines.load(ordering: .relaxed))
             guard case .success = result, !buckets.isEmpty || hasWrongDeadlines else { return completion(result) }
             guard let store = copier.withStore({ $0 }) else { return completion(.failure(.replicaEnded)) }
@@ -97,9 +98,12 @@ final class CatchUp: Sendable {
         }
     }
 
-    @Sendable private func compare(_ page: GetShardContentsResponse) {
-        let (theirs, ours) = (page.wallMilliseconds, node.environment.now.milliseconds)
-        let isClockOff = max(theirs, ours) - min(theirs, ours) > Self.clockToleranceMilliseconds
+    private func compare(_ page: GetShardContentsResponse, askedAt: MonotonicTime) {
+        // A slow answer says nothing against the clocks.
+        let (theirs, tolerance) = (page.wallMilliseconds, Self.clockToleranceMilliseconds)
+        let isClockOff =
+            theirs < askedAt.earlier(by: tolerance).milliseconds
+            || theirs > (node.environment.now + tolerance).milliseconds
         hasWrongDeadlines.store(mark.hasDiskDeadlines && isClockOff, ordering: .relaxed)
         guard let differences = copier.withStore({ $0.differences(from: page.digests) }) else { return }
         buckets.withLock { $0 = differences }
@@ -135,37 +139,32 @@ final class CatchUp: Sendable {
     @Sendable private func settle(_ page: GetShardContentsResponse) {
         horizon.withLock { $0 = max($0, page.horizon) }
         let (context, hasWrongDeadlines) = (node.context, hasWrongDeadlines.load(ordering: .relaxed))
-        _ = copier.withStore { store in
-            for value in page.values {
-                guard let version = withStripe(of: value.key, in: suspects, { $0.remove($1, hash: $2) }) else {
-                    continue
-                }
+        for value in page.values {
+            guard let version = withStripe(of: value.key, in: suspects, { $0.remove($1, hash: $2) }) else { continue }
+            _ = copier.change { stream, store in
                 let isRemoved = remove(value.key, version, from: store) { own in
                     if own.version > value.version, keeps(own) { return false }
                     return own.version != value.version || own.kind != value.kind
                         || hasWrongDeadlines && own.expiresAt != 0
                 }
-                guard isRemoved else { continue }
-                let isStored = copier.put(value, in: store, ignoresLimit: true, context)
+                guard isRemoved else { return }
+                let isStored = stream.put(value, in: store, ignoresLimit: true, logs: stream.keeps(.suspects), context)
                 precondition(isStored, "the system has no memory left")
-                // On the disk the suspect still hides it.
-                if !node.ablations.contains(.suspects) { node.log?.outdate(copier.shard) }
             }
         }
     }
 
     /// The member has no record of this key.
-    @Sendable private func discard(_ key: [UInt8], _ version: Version, _ store: ShardStore) {
+    @Sendable private func discard(_ key: [UInt8], _ version: Version, _: ShardStore) {
         let (horizon, now) = (horizon.withLock { $0 }, node.environment.now)
-        let isRemoved = remove(key, version, from: store) { own in
-            let hasValue = own.kind == .live && !own.isExpired(at: now)
-            return !(hasValue && own.version > horizon && keeps(own))
-        }
-        guard isRemoved, let log = node.log else { return }
-        // Every later write of the key has a greater version than this tombstone.
-        key.withUnsafeBytes { key in
-            let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
-            _ = log.appender.append(LogRecord(key: key, value: nothing, version: version, deadline: 0, kind: .deleted))
+        _ = copier.change { stream, store in
+            let isRemoved = remove(key, version, from: store) { own in
+                let hasValue = own.kind == .live && !own.isExpired(at: now)
+                return !(hasValue && own.version > horizon && keeps(own))
+            }
+            guard isRemoved, stream.keeps(.suspects) else { return }
+            let log = stream.log
+            key.withUnsafeBytes { log?.append(StreamEntry.Record(key: $0), version) }
         }
     }
 

@@ -1,4 +1,6 @@
 import KVCore
+import KVDiskLog
+import KVSharding
 import KVStorage
 import KVWire
 import Synchronization
@@ -36,6 +38,7 @@ struct KeptSet: Sendable {
 /// The records of a shard at a node that has no replica of it: of a replica that has ended, or from the disk.
 struct KeptCopy: Sendable {
     let store: ShardStore
+    let position: CopyPosition
     var mark: CopyMark
     /// No replica of this process has used the store, so its deadlines are by the wall clock.
     var isByWallClock = false
@@ -66,10 +69,17 @@ extension ShardStream {
 }
 
 extension Node {
-    /// All stores that hold records of a shard, the kept one first. Use one only in `withStores`, and only while it is
-    /// not retired.
-    func stores(of shard: Int) -> [ShardStore] {
-        replication.withLock { _ in [kept[shard]?.store, withStream(shard) { $0.store }].compactMap(\.self) }
+    /// The shard's replica or its kept copy: a node never has both. Use the store only in `withStores`, and only while
+    /// it is not retired.
+    /// - Returns: the store, and the position that the log has for it.
+    func copy(of shard: Int) -> (store: ShardStore, loggedPosition: CopyPosition)? {
+        replication.withLock { _ in
+            kept[shard].map { ($0.store, $0.position) }
+                ?? withStream(shard) { stream in
+                    let position = stream.loggedPosition
+                    return stream.store.map { ($0, position) }
+                }
+        }
     }
 
     /// Whether the deadlines in one of a shard's stores are by the wall clock.
@@ -82,6 +92,6 @@ extension Node {
         guard let copy = kept[shard] else { return }
         kept.set(nil, of: shard)
         reclamation.retire(copy.store)
-        log?.outdate(shard)
+        if !ablations.contains(.erasedMark) { withStream(shard) { $0.log?.append(.isErased) } }
     }
 }

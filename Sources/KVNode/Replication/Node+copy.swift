@@ -19,6 +19,8 @@ struct ShardCopier: Sendable {
 
     /// The work of one slice over local records, in nanoseconds by estimate.
     static let sliceBudget = 300_000
+    /// How long a page waits while the disk is behind. Without that, a fast link would make the log drop records.
+    private static let busyDiskMilliseconds: UInt64 = 5
 
     init(_ node: Node, shard: Int, from source: String, view: UInt64) {
         self.node = node
@@ -36,6 +38,13 @@ struct ShardCopier: Sendable {
         visit: @escaping @Sendable (GetShardContentsResponse) -> Void = { _ in },
         _ completion: @escaping Completion
     ) {
+        if let log = node.log, log.records.isBusy {
+            guard node.generation(of: shard) == generation else { return completion(.failure(.replicaEnded)) }
+            log.flushSoon()
+            return node.environment.after(milliseconds: Self.busyDiskMilliseconds) {
+                copy(part, from: token, visit: visit, completion)
+            }
+        }
         let request = GetShardContentsRequest(
             shard: shard,
             pageToken: token,
@@ -82,10 +91,12 @@ struct ShardCopier: Sendable {
     }
 
     func raiseHorizon(to version: Version) -> Result<Void, RPCError> {
-        let isRaised: Void? = withStore { $0.raiseHorizon(to: version) }
-        guard isRaised != nil else { return .failure(.replicaEnded) }
-        node.noteHorizon(version, of: shard)
-        return .success(())
+        let isRaised: Void? = change { stream, store in
+            guard version > store.horizon else { return }
+            store.raiseHorizon(to: version)
+            stream.log?.append(.horizon(version))
+        }
+        return isRaised == nil ? .failure(.replicaEnded) : .success(())
     }
 
     /// Merges a page: the greater version of a key wins.
@@ -99,17 +110,16 @@ struct ShardCopier: Sendable {
             guard isMerged else { throw .replicaEnded }
         }
         let (context, pool) = (node.context, node.pool)
-        let isStored = withStore { store in
-            page.values.allSatisfy { value in
-                // R13: the replicas of a full shard may hold a little more than the limit, and so may this one.
-                let hasRoom = pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
-                return put(value, in: store, ignoresLimit: hasRoom, context)
+        for value in page.values {
+            // R13: the replicas of a full shard may hold a little more than the limit, and so may this one.
+            let hasRoom = pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
+            guard let isStored = change({ $0.put(value, in: $1, ignoresLimit: hasRoom, context) }) else {
+                throw .replicaEnded
             }
+            if isStored { continue }
+            let message = "the memory limit of \(pool.limitBytes) bytes is reached: raise --max-memory"
+            throw RPCError(.resourceExhausted, message, reason: .memoryFull)
         }
-        guard let isStored else { throw .replicaEnded }
-        if isStored { return }
-        let message = "the memory limit of \(pool.limitBytes) bytes is reached: raise --max-memory"
-        throw RPCError(.resourceExhausted, message, reason: .memoryFull)
     }
 
     private func keepSets(of page: GetShardContentsResponse) throws(RPCError) {
@@ -140,27 +150,34 @@ struct ShardCopier: Sendable {
                     return true
                 }
                 value.version = start
-                return put(value, in: store, ignoresLimit: true, context)
+                return node.withStream(shard) { $0.put(value, in: store, ignoresLimit: true, context) }
             }
         }
         return isStored == true ? .success(()) : .failure(.replicaEnded)
     }
 
-    /// False = there is no memory for it.
-    func put(_ value: ShardValue, in store: ShardStore, ignoresLimit: Bool, _ context: StreamContext) -> Bool {
-        let deadline = TimeToLive.deadline(
-            ttlMilliseconds: max(0, value.ttlMillisecondsRemaining),
-            now: context.now.milliseconds
-        )
-        return value.key.withUnsafeBytes { key in
-            value.value.withUnsafeBytes { bytes in
-                var record = StreamEntry.Record(key: key)
-                if value.kind == .live {
-                    record = .init(key: key, value: bytes, deadline: min(deadline, TimeToLive.latest), kind: .live)
-                }
-                return node.table.settings.put(record, value.version, in: store, ignoresLimit: ignoresLimit, context)
-            }
+    /// Changes the store and the log under the shard's lock, so that both have the same order.
+    /// - Returns: nil = the replica has ended, or another attempt has completed it.
+    func change<Result>(_ body: (borrowing ShardStream, ShardStore) -> Result) -> Result? {
+        node.withStream(shard) { stream in
+            guard stream.generation == generation, let store = stream.store, stream.beginMixing() else { return nil }
+            return body(stream, store)
         }
+    }
+
+    /// R14: goes on when the disk has all that the replica has. While the disk fails or lacks records, that waits.
+    func flush(_ completion: @escaping Completion) {
+        guard node.generation(of: shard) == generation else { return completion(.failure(.replicaEnded)) }
+        guard let log = node.log, !node.ablations.contains(.kept) else { return completion(.success(())) }
+        log.whenFlushed(isForWrite: false) { isDurable in
+            if isDurable { return completion(.success(())) }
+            node.environment.after(milliseconds: node.times.heartbeat) { flush(completion) }
+        }
+    }
+
+    /// Runs `body` under the shard's lock, unless the replica has ended.
+    func update(_ body: (inout ShardStream) -> Void) -> Result<Void, RPCError> {
+        node.withStream(shard) { $0.generation == generation ? .success(body(&$0)) : .failure(.replicaEnded) }
     }
 
     /// Nil = the replica has ended.
@@ -197,6 +214,27 @@ struct ShardCopier: Sendable {
     }
 }
 
+extension ShardStream {
+    /// Merges a record of a page. False = there is no memory for it.
+    func put(_ value: ShardValue, in store: ShardStore, ignoresLimit: Bool, logs: Bool = true, _ context: StreamContext)
+        -> Bool
+    {
+        let deadline = TimeToLive.deadline(
+            ttlMilliseconds: max(0, value.ttlMillisecondsRemaining),
+            now: context.now.milliseconds
+        )
+        return value.key.withUnsafeBytes { key in
+            value.value.withUnsafeBytes { bytes in
+                var record = StreamEntry.Record(key: key)
+                if value.kind == .live {
+                    record = .init(key: key, value: bytes, deadline: min(deadline, TimeToLive.latest), kind: .live)
+                }
+                return put(record, value.version, in: store, ignoresLimit: ignoresLimit, logs: logs, context)
+            }
+        }
+    }
+}
+
 extension ShardCopy {
     /// R10: it asks a source of a recovery, which is no member.
     var isOfKeptCopy: Bool { part == .kept || part == .witnessed }
@@ -212,7 +250,6 @@ extension Node {
     /// knows its view, so the source has every entry that can still be committed without the joining replica.
     func copy(_ shard: Int, joined: UInt64, from source: String) {
         let copier = ShardCopier(self, shard: shard, from: source, view: joined)
-        let losses = diskLosses
         copies.begin(shard, from: source, now: environment.now)
         let pages: [ShardCopier.Step] = [
             { [self] next in
@@ -223,19 +260,15 @@ extension Node {
                 if ablations.contains(.copyCalls) { return next(.success(())) }
                 copier.copy(ShardCopy(part: .calls, view: joined), next)
             },
-            { [self] next in
-                whenKept(shard, since: losses) { isKept in
-                    self.withStream(shard) { if $0.generation == copier.generation { $0.hasAllPages = isKept } }
-                    next(
-                        isKept
-                            ? .success(())
-                            : .failure(RPCError(.dataLoss, "the disk of \(self.name) has dropped records of the copy"))
-                    )
-                }
-            },
+            { next in next(copier.update { $0.hasAllPages = true }) },
         ]
-        let steps =
-            (withStream(shard) { $0.hasAllPages } ? [] : pages) + [{ copier.wait(until: { $0.isCaughtUp }, $0) }]
+        let completion: [ShardCopier.Step] = [
+            { copier.wait(until: { $0.isCaughtUp }, $0) },
+            { next in next(copier.update { $0.complete() }) },
+            { copier.flush($0) },
+            { next in next(copier.update { $0.completionIsFlushed() }) },
+        ]
+        let steps = (withStream(shard) { $0.hasAllPages } ? [] : pages) + completion
         ShardCopier.run(steps[...]) { [self] result in
             copies.end(shard)
             step(.copied(shard: shard, joined: joined, result))
@@ -244,8 +277,6 @@ extension Node {
 
     /// R9: the replica began with a kept copy.
     private func catchUp(_ copier: ShardCopier, from mark: CopyMark, _ completion: @escaping ShardCopier.Completion) {
-        // R14: the records that the replica need not copy must be on its disk too.
-        if let log, log.records.lossCount > 0, log.records.state != .healthy { log.outdate(copier.shard) }
         copier.wait(until: { $0.isCaughtUp }) { [self] result in
             guard case .success = result else { return completion(result) }
             let (opening, streamStart) = withStream(copier.shard) { ($0.opening, $0.publication?.streamStart ?? 0) }
@@ -260,10 +291,10 @@ extension Node {
 
     func gather(_ shard: Int, view: UInt64, from name: String, _ part: GatheredPart) {
         let copier = ShardCopier(self, shard: shard, from: name, view: view)
-        let losses = diskLosses
         @Sendable func end(_ isDone: Bool) { step(.gathered(shard: shard, view: view, node: name, isDone: isDone)) }
         @Sendable func keep(_ result: Result<Void, RPCError>) {
-            if case .success = result { whenKept(shard, since: losses, end) } else { end(false) }
+            guard case .success = result else { return end(false) }
+            copier.flush { end((try? $0.get()) != nil) }
         }
         let sets: ShardCopier.Step = { copier.copy(ShardCopy(part: .witnessed, view: view), $0) }
         switch part {

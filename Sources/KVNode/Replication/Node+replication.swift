@@ -29,7 +29,6 @@ extension Node {
         planIfDue()
         watchDisk()
         log?.noteClocks(now: environment.now, wall: environment.wall)
-        upkeep.othersUnflushed.store(replication.withLock { $0.longestUnflushed }, ordering: .relaxed)
     }
 
     /// Tells the operator, at most once a minute.
@@ -104,7 +103,7 @@ extension Node {
     /// - Returns: false = it concerns others, and is done without the lock.
     private func perform(_ action: ReplicationAction, _ outcome: inout Outcome) -> Bool {
         switch action {
-        case .host(let shard, let usesCopy): host(shard, usesCopy: usesCopy)
+        case .host(let shard, _): host(shard)
         case .eraseCopy(let shard): eraseCopy(shard)
         case .drop(let shard): drop(shard)
         case .publish(let shard, let publication): publish(shard, publication)

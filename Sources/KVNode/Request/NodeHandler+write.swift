@@ -88,12 +88,7 @@ extension NodeHandler {
                 let began = max(stream.settings.wall(at: context.now).milliseconds, stream.calls.floor &+ 1)
                 write.call = held.pointee.nameCall(of: shard, need, began: began)
             }
-            write.diskRefusal = diskRefusal(
-                options.durability,
-                isDurable: write.isDurable,
-                exchange.request.pointee.method,
-                in: stream
-            )
+            write.diskRefusal = diskRefusal(options.durability, isDurable: write.isDurable, in: stream)
             let execution = body(&stream, write, context)
             guard case .done(let version, let isRepeated) = execution else { return execution }
             guard write.isDurable || version > stream.acknowledged,
@@ -134,7 +129,7 @@ extension NodeHandler {
         let (write, context) = (Write(call: options.call), context(exchange.now))
         let (level, isDurable) = (options.durability, settings.isDurable(options.durability))
         let isTaken = withStream(shard) { stream in
-            guard !isDurable, diskRefusal(level, isDurable: false, .set, in: stream) == nil, !stream.awaitsSeveralKeys
+            guard !isDurable, diskRefusal(level, isDurable: false, in: stream) == nil, !stream.awaitsSeveralKeys
             else { return false }
             guard stream.role.isPrimary else {
                 return stream.witness(set, as: write, level: level, view: options.view, context)
@@ -153,19 +148,13 @@ extension NodeHandler {
 
     /// Why the disks cannot give a write the level `logged` or `durable` now.
     @inline(__always)
-    private func diskRefusal(
-        _ level: DurabilityLevel,
-        isDurable: Bool,
-        _ method: Method,
-        in stream: borrowing ShardStream
-    ) -> Refusal? {
+    private func diskRefusal(_ level: DurabilityLevel, isDurable: Bool, in stream: borrowing ShardStream) -> Refusal? {
         if case .logged = level {} else if !isDurable { return nil }
         guard let log = node.log, stream.publication?.withoutDisk.isEmpty ?? true else {
             return .noDisk(shard: stream.shard)
         }
         guard isDurable else { return nil }
-        let state = log.records.state
-        if !(method == .delete ? state.takesTombstones : state.takesLiveRecords) || node.isDiskStalled(log) {
+        if log.records.state != .healthy || node.isDiskStalled(log) {
             // R17: the write fails on this disk, the replica leaves, and the next primary answers.
             if stream.publication?.mayLeave != true { return .diskFails }
         }

@@ -1,5 +1,4 @@
 package import KVCore
-import KVDiskLog
 import KVSharding
 import KVStorage
 package import KVWire
@@ -24,8 +23,6 @@ package final class NodeHandler: RequestHandler {
     let coldMethods = ColdMethod.table()
     let frames = ResponseFrames()
     let meter: RequestMeter
-    /// This thread's way to the disk; nil = the node keeps its records in memory only.
-    private let appender: Unmanaged<LogAppender>?
     private let readSection: EpochReclamation.ReadSection
 
     /// Takes what comes later than its batch.
@@ -68,8 +65,6 @@ package final class NodeHandler: RequestHandler {
         (index, inbox) = node.inboxes.add(answers)
         loopBit = LoopSignals.bit(ofLoop: index)
         meter = node.info.makeMeter { [environment = node.environment] in environment.stopwatch }
-        // The log keeps its appenders.
-        appender = node.log.map { .passUnretained($0.records.makeAppender()) }
         readSection = node.reclamation.makeReadSection()
         held.initialize(to: HeldAnswers(shardCount: node.shardCount, client: node.randomNumber(UInt64(index) + 2)))
         if index == 0 { sender = StreamSender(self) }
@@ -81,7 +76,7 @@ package final class NodeHandler: RequestHandler {
     }
 
     @inline(__always)
-    func context(_ now: MonotonicTime) -> StreamContext { StreamContext(now: now, appender: appender) }
+    func context(_ now: MonotonicTime) -> StreamContext { StreamContext(now: now) }
 
     /// Where the answer to a request goes that comes later; once for each.
     func address(of request: RequestFrame) -> ReplyAddress {

@@ -55,8 +55,7 @@ extension ShardStream {
         var header = nextHeader(call: write.call, flags: write.isDurable ? .durable : [])
         let deadline = StreamEntry.Record.deadline(ttlMilliseconds: set.ttlMilliseconds, now: context.now)
         let record = StreamEntry.Record(key: set.key, value: set.value, deadline: deadline, kind: .live)
-        if write.isDurable { noteDurableEntry() }
-        guard settings.put(record, header.version, in: store, at: set.place, ignoresLimit: write.isWitnessed, context)
+        guard put(record, header.version, in: store, at: set.place, ignoresLimit: write.isWitnessed, context)
         else { return .refused(.memoryFull) }
         header.bytes += UInt32(record.bytes)
         if !followers.isEmpty {

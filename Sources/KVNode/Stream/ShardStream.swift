@@ -8,8 +8,6 @@ import Synchronization
 /// What a step of a stream needs from the thread that runs it.
 struct StreamContext {
     let now: MonotonicTime
-    /// The thread's way into the log; nil = the node has none. The node keeps it alive.
-    let appender: Unmanaged<LogAppender>?
 }
 
 /// What all streams of a node share.
@@ -69,6 +67,17 @@ final class StreamSettings: Sendable {
 /// `ShardTable` holds it under the shard's lock. This file has what every replica does. The primary's part is in the
 /// files `+execute` and `+followers`.
 struct ShardStream: ~Copyable {
+    /// How the store relates to the stream. The log is told of each change.
+    private enum Phase {
+        /// The store is as the replica found it.
+        case unchanged
+        /// A joining replica takes pages and entries in any order.
+        case mixed
+        /// The store is exactly the shard after `last`, but the disk may not know that yet.
+        case flushing
+        case exact
+    }
+
     let shard: Int
     let settings: StreamSettings
     /// What a read may look at without the shard's lock.
@@ -77,6 +86,8 @@ struct ShardStream: ~Copyable {
     let generation: UInt64
     /// Nil = the node has no replica.
     let store: ShardStore?
+    /// Nil = the node has no disk.
+    let log: ShardLog?
 
     /// The number of the view in force; 0 = none.
     private(set) var view: UInt64 = 0
@@ -104,10 +115,11 @@ struct ShardStream: ~Copyable {
     var mark: CopyMark?
     /// A joining replica has copied all records and calls.
     var hasAllPages = false
+    /// The position of the copy with which the replica began.
+    private let startPosition: CopyPosition
+    private var phase = Phase.unchanged
 
     var disk = DiskPosition()
-    /// The log's count of losses before the first durable entry for which no flush has begun.
-    var lossCount: Int?
     /// The newest version for which this replica has begun a flush.
     var flushAsked = Version.none
     /// The primary needs all disks to have the entries up to this one.
@@ -118,12 +130,21 @@ struct ShardStream: ~Copyable {
     var housekeeping = Housekeeping()
     var loops = LoopSignals()
 
-    init(shard: Int, settings: StreamSettings, gate: UnsafePointer<ReadGate>, generation: UInt64, store: ShardStore?) {
+    init(
+        shard: Int,
+        settings: StreamSettings,
+        gate: UnsafePointer<ReadGate>,
+        generation: UInt64,
+        store: ShardStore?,
+        position: CopyPosition = CopyPosition()
+    ) {
         self.shard = shard
         self.settings = settings
         self.gate = gate
         self.generation = generation
         self.store = store
+        startPosition = position
+        log = settings.log.map { ShardLog($0, shard: shard) }
         calls = CallTable(seed: settings.seed)
         gate.pointee.commit.store(0, ordering: .releasing)
         gate.pointee.hasWitnessed.store(false, ordering: .releasing)
@@ -140,6 +161,43 @@ struct ShardStream: ~Copyable {
     @inline(__always)
     func keeps(_ rule: Ablation) -> Bool { !settings.ablations.contains(rule) }
 
+    // MARK: Positions
+
+    /// How far this replica reaches. A joining one is mixed until it is complete and flushed.
+    var position: CopyPosition {
+        phase == .exact ? CopyPosition(version: last) : CopyPosition(version: startPosition.version, isMixed: true)
+    }
+
+    /// The position that the log's entries so far add up to.
+    var loggedPosition: CopyPosition {
+        switch phase {
+        case .unchanged: startPosition
+        case .mixed: position
+        case .flushing, .exact: CopyPosition(version: last)
+        }
+    }
+
+    @inline(__always)
+    private var isExact: Bool { phase == .exact || phase == .flushing }
+
+    /// Call it before a page or a catch-up changes the store.
+    /// - Returns: false = the replica is complete, and only entries may change it.
+    mutating func beginMixing() -> Bool {
+        guard phase == .unchanged else { return phase == .mixed }
+        phase = .mixed
+        if keeps(.mixedMark) { log?.append(.isMixed(startPosition.version)) }
+        return true
+    }
+
+    /// A joining replica has all pages, and is caught up. `position` shows that after `completionIsFlushed`.
+    mutating func complete() {
+        guard !isExact else { return }
+        phase = .flushing
+        log?.append(.isAt(last))
+    }
+
+    mutating func completionIsFlushed() { if phase == .flushing { phase = .exact } }
+
     // MARK: Views
 
     /// Takes on a view, or another role in it.
@@ -149,7 +207,13 @@ struct ShardStream: ~Copyable {
         (view, role, publication) = (next.view, next.role, next)
         if role.isMember { mark = nil }
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
-        if next.role.isMember || next.isFirstMember, last.view < next.streamStart { begin(in: next.streamStart) }
+        if next.role.isMember || next.isFirstMember {
+            if last.view < next.streamStart { begin(in: next.streamStart) }
+            complete()
+            completionIsFlushed()
+        } else {
+            _ = beginMixing()
+        }
         if hasEnoughMembers { acknowledged = commit }
         if !role.isPrimary { followers = [] }
         if opensView { open(next, context) }
@@ -162,6 +226,8 @@ struct ShardStream: ~Copyable {
         witnessed = WitnessedSets()
         opening = .none
         last = Version(view: view, count: 0)
+        phase = .exact
+        log?.append(.isAt(last))
         raiseCommit(to: last)
         releaseWitnessed()
     }
@@ -187,7 +253,8 @@ struct ShardStream: ~Copyable {
             return StreamPosition()
         }
         // S8: the stream of a joining replica begins at the primary's commit, and its pages bring the rest.
-        if !role.isMember, last.isNone || run.commit > last && keeps(.skipAhead) { last = run.commit }
+        // Once it is complete, every commit has waited for it.
+        if !isExact, last.isNone || run.commit > last && keeps(.skipAhead) { last = run.commit }
         extend(entries, shift: shift, context)
         raiseCommit(to: min(run.commit, last))
         return StreamPosition(view: run.view, last: last, disk: disk)
@@ -209,19 +276,24 @@ struct ShardStream: ~Copyable {
     mutating func apply(_ entry: StreamEntry, shift: ClockShift, ignoresLimit: Bool = true, _ context: StreamContext) {
         guard let store else { return }
         let header = entry.header
-        if header.flags.contains(.durable) { noteDurableEntry() }
         let hasSeveralKeys = header.flags.contains(.severalKeys)
-        let single = StreamContext(now: context.now, appender: hasSeveralKeys ? nil : context.appender)
-        var isStored = true
+        // A mixed replica logs only the records that it stores, because a page may have brought newer ones.
+        let isLoggedTogether = (hasSeveralKeys || header.call.isNone) && isExact
+        var (isStored, hasRecords) = (true, false)
         entry.forEachRecord { record, _ in
             var record = record
             record.deadline = shift.convert(record.deadline)
-            if !settings.put(record, header.version, in: store, ignoresLimit: ignoresLimit, single) { isStored = false }
+            hasRecords = true
+            if !put(record, header.version, in: store, ignoresLimit: ignoresLimit, logs: !isLoggedTogether, context) {
+                isStored = false
+            }
         }
         guard isStored else { return }
-        if hasSeveralKeys {
-            severalKeys = header.version
-            settings.logTogether(entry, shift: shift, context)
+        if hasSeveralKeys { severalKeys = header.version }
+        if !hasRecords {
+            logWithoutRecords(header)
+        } else if isLoggedTogether {
+            log?.appendRecords(of: entry, shift: shift)
         }
         let copy = tail.append(count: entry.bytes)
         copy.copyMemory(from: entry.start, byteCount: entry.bytes)
@@ -231,6 +303,15 @@ struct ShardStream: ~Copyable {
             copy.storeBytes(of: shift.convert(record.deadline), toByteOffset: place, as: UInt64.self)
         }
         note(header, result: entry.result)
+    }
+
+    /// An entry without records moves the position too. A recovery waits for former replicas until some disk shows a
+    /// later view, so an opening entry is flushed at once.
+    @inline(never)
+    private func logWithoutRecords(_ header: StreamEntry.Header) {
+        guard isExact, keeps(.positionRecord) else { return }
+        log?.append(.isAt(header.version))
+        if header.flags.contains(.opening) { log?.flushSoon() }
     }
 
     /// Makes an entry the last one, after its records are in place.
@@ -282,14 +363,10 @@ struct ShardStream: ~Copyable {
 
     // MARK: The disk
 
-    mutating func noteDurableEntry() {
-        if lossCount == nil { lossCount = settings.log?.records.lossCount }
-    }
-
     /// A flush begins that covers all entries so far.
     mutating func beginFlush() -> ShardFlush {
         flushAsked = last
-        return ShardFlush(shard: shard, generation: generation, last: last, lossCount: lossCount.take())
+        return ShardFlush(shard: shard, generation: generation, last: last)
     }
 
     mutating func end(_ flush: ShardFlush, isDurable: Bool) {
@@ -305,11 +382,10 @@ struct ShardFlush: Sendable {
     let shard: Int
     let generation: UInt64
     let last: Version
-    let lossCount: Int?
 }
 
-extension StreamSettings {
-    /// Merges a record into its table, and then into the log. False = there is no memory for it.
+extension ShardStream {
+    /// Merges a record into its table, and logs it if it is new there. False = there is no memory for it.
     @inline(__always)
     func put(
         _ record: StreamEntry.Record,
@@ -317,9 +393,10 @@ extension StreamSettings {
         in store: ShardStore,
         at place: KeyPlace? = nil,
         ignoresLimit: Bool,
+        logs: Bool = true,
         _ context: StreamContext
     ) -> Bool {
-        let place = place ?? KeyPlace(record.key, pool)
+        let place = place ?? KeyPlace(record.key, settings.pool)
         let stripe = store.stripe(place.hash)
         stripe.lock()
         let outcome = stripe.merge(
@@ -337,34 +414,11 @@ extension StreamSettings {
         switch outcome {
         case .outOfMemory: return false
         case .superseded: return true
-        // An earlier copy of the same record may not have reached the disk.
         case .stored, .unchanged:
-            interests.note(record, version, hash: place.hash, shard: shard(of: record.key))
-            guard let appender = context.appender, let log else { return true }
-            appender._withUnsafeGuaranteedRef { _ = $0.append(log.logged(record, version)) }
+            settings.interests.note(record, version, hash: place.hash, shard: shard)
+            if logs, case .stored = outcome { log?.append(record, version) }
             return true
         }
-    }
-
-    /// Puts all records of an entry into one frame of the log, so that a crash leaves all of them or none.
-    @inline(never)
-    func logTogether(_ entry: StreamEntry, shift: ClockShift, _ context: StreamContext) {
-        guard let appender = context.appender, let log else { return }
-        var records: [LogRecord] = []
-        entry.forEachRecord { record, _ in
-            var record = record
-            record.deadline = shift.convert(record.deadline)
-            records.append(log.logged(record, entry.header.version))
-        }
-        appender.takeUnretainedValue().append(together: records)
-    }
-}
-
-extension NodeLog {
-    @inline(__always)
-    fileprivate func logged(_ record: StreamEntry.Record, _ version: Version) -> LogRecord {
-        let deadline = byWallClock(MonotonicTime(milliseconds: record.deadline)).milliseconds
-        return LogRecord(key: record.key, value: record.value, version: version, deadline: deadline, kind: record.kind)
     }
 }
 

@@ -35,10 +35,23 @@ extension RecordArchive {
         }
     }
 
+    /// What a directory says of a key in the end.
+    private struct LastWord {
+        var version: Version
+        var deadline: UInt64
+        /// The number of the value's record in its directory.
+        var number: Int
+        var directory: Int32
+        var isLive: Bool
+
+        /// At one version, a tombstone is above a value.
+        func isAbove(_ other: LastWord) -> Bool { version > other.version || version == other.version && !isLive }
+    }
+
     private static let batchBytes = 1 << 20
 
-    /// - Parameter indexLimit: the most records whose versions are in memory at a time. The default takes 100 MiB.
-    func batches(_ survey: Survey, indexLimit: Int = 3_000_000) -> Batches {
+    /// - Parameter indexLimit: the most records whose versions are in memory at a time. The default takes about 100 MiB.
+    func batches(_ survey: Survey, indexLimit: Int = 1_500_000) -> Batches {
         let (stream, continuation) = AsyncStream.makeStream(of: Result<Batch, CommandFailure>.self)
         let demand = DispatchSemaphore(value: 0)
         DispatchQueue.global().async {
@@ -64,49 +77,60 @@ extension RecordArchive {
     }
 
     /// Where keys repeat, it divides them into parts, and reads the files twice for each part: first to find the newest
-    /// versions, and then for their values.
+    /// records, and then for their values.
     private func forEachNewest(
         _ survey: Survey,
         _ indexLimit: Int,
         _ body: (LogRecord, _ fraction: Double) -> Void
     ) throws(CommandFailure) {
-        let partCount = survey.hasDistinctKeys ? 1 : survey.recordCount / indexLimit + 1
+        let recordCount = survey.recordCount
+        let partCount = survey.hasDistinctKeys ? 1 : recordCount / indexLimit + 1
         var readCount = 0
         for part in 0..<partCount {
-            func isInPart(_ record: LogRecord) -> Bool {
-                RoutingHash.fingerprint(record.key) % UInt64(partCount) == part
-            }
-            // At one version, a tombstone is above a value.
-            var newest: [KeyDigest: (version: Version, isLive: Bool)] = [:]
-            if !survey.hasDistinctKeys {
-                try readAgain(survey) { record in
-                    guard isInPart(record) else { return }
-                    let (digest, isLive) = (KeyDigest(record.key), record.kind == .live)
-                    if let known = newest[digest],
-                        record.version < known.version || record.version == known.version && isLive
-                    {
-                        return
+            let isInPart = { (key: UnsafeRawBufferPointer) in RoutingHash.fingerprint(key) % UInt64(partCount) == part }
+            let newest = survey.hasDistinctKeys ? nil : try lastWords(survey, where: isInPart)
+            for index in survey.directories.indices {
+                try readAgain(index, survey) { entry, key, number in
+                    guard case .record(var record) = entry, record.kind == .live, isInPart(key) else { return }
+                    if let newest {
+                        guard let word = newest[KeyDigest(key)], word.directory == index, word.number == number else {
+                            return
+                        }
+                        record.deadline = word.deadline
                     }
-                    newest[digest] = (record.version, isLive)
+                    body(record, Double(readCount + number + 1) / Double(partCount * recordCount))
                 }
-            }
-            try readAgain(survey) { record in
-                readCount += 1
-                guard record.kind == .live, isInPart(record) else { return }
-                if !survey.hasDistinctKeys {
-                    let digest = KeyDigest(record.key)
-                    guard let known = newest[digest], known.isLive, known.version == record.version else { return }
-                    newest[digest] = nil
-                }
-                body(record, Double(readCount) / Double(partCount * survey.recordCount))
+                readCount += survey.directories[index].recordCount
             }
         }
     }
 
-    private func readAgain(_ survey: Survey, _ body: (LogRecord) -> Void) throws(CommandFailure) {
-        let again = try read(body)
-        guard again.recordCount == survey.recordCount else {
-            throw CommandFailure(again.faults.first ?? "the files have changed while they were read")
+    /// Within a directory the last record of a key wins, and between directories the greatest version.
+    private func lastWords(_ survey: Survey, where isChosen: (UnsafeRawBufferPointer) -> Bool) throws(CommandFailure)
+        -> [KeyDigest: LastWord]
+    {
+        var newest: [KeyDigest: LastWord] = [:]
+        for index in survey.directories.indices {
+            var words: [KeyDigest: LastWord] = [:]
+            try readAgain(index, survey) { entry, key, number in
+                guard isChosen(key) else { return }
+                let digest = KeyDigest(key)
+                if case .record(let record) = entry {
+                    words[digest] = LastWord(
+                        version: record.version,
+                        deadline: record.deadline,
+                        number: number,
+                        directory: Int32(index),
+                        isLive: record.kind == .live
+                    )
+                } else if case .renewal(let renewal) = entry, var word = words[digest], word.version == renewal.previous
+                {
+                    (word.version, word.deadline) = (renewal.version, renewal.deadline)
+                    words[digest] = word
+                }
+            }
+            if newest.isEmpty { newest = words } else { newest.merge(words) { $1.isAbove($0) ? $1 : $0 } }
         }
+        return newest
     }
 }

@@ -16,13 +16,28 @@ struct RecordArchive: Sendable {
 
     /// What one pass over all files shows.
     struct Survey: Sendable {
-        /// With tombstones and older versions.
-        var recordCount = 0
+        var directories: [Directory] = []
         var greatestVersion = Version.none
         /// No key has two records.
         var hasDistinctKeys = false
         /// Why records are missing.
         var faults: [String] = []
+
+        /// With tombstones, renewals and older versions.
+        var recordCount: Int { directories.reduce(0) { $0 + $1.recordCount } }
+    }
+
+    /// The survey of one directory. Its records are numbered from 0, in their order.
+    struct Directory: Sendable {
+        var recordCount = 0
+        var routing: KeyRouting?
+        /// For each shard that was erased, the number of the first record that came afterwards.
+        var erasures: [Int: Int] = [:]
+
+        func isErased(_ key: UnsafeRawBufferPointer, number: Int) -> Bool {
+            guard !erasures.isEmpty, let routing else { return false }
+            return number < erasures[routing.shard(of: key)] ?? 0
+        }
     }
 
     /// A backup has a note of this name if no key has two records in it.
@@ -48,21 +63,56 @@ struct RecordArchive: Sendable {
         self.disks = disks
     }
 
-    /// Shows all records to `body`, and keeps none.
-    func read(_ body: (LogRecord) -> Void = { _ in }) throws(CommandFailure) -> Survey {
+    /// Reads all records, and keeps none.
+    func read() throws(CommandFailure) -> Survey {
         var survey = Survey()
-        for (path, disk) in disks {
-            do throws(LogError) {
-                let recovery = try Recovery(disk: disk, identity: nil)
-                while recovery.loadNext({ record in
-                    survey.recordCount += 1
-                    survey.greatestVersion = max(survey.greatestVersion, record.version)
-                    body(record)
-                }) {}
-                survey.faults += recovery.report.faults.map { "\(path): \($0)" }
-                survey.hasDistinctKeys = disks.count == 1 && recovery.notes[Self.distinctKeysNote] != nil
-            } catch { throw CommandFailure("\(path): \(error)") }
+        for index in disks.indices {
+            var directory = Directory()
+            let recovery = try replay(index) { entry in
+                survey.greatestVersion = max(survey.greatestVersion, entry.version)
+                switch entry {
+                case .record, .renewal: directory.recordCount += 1
+                case .shard(let shard, .isErased): directory.erasures[shard] = directory.recordCount
+                case .shard: break
+                }
+            }
+            directory.routing = recovery.routing
+            survey.directories.append(directory)
+            survey.faults += recovery.report.faults.map { "\(disks[index].path): \($0)" }
+            survey.hasDistinctKeys = disks.count == 1 && recovery.notes[Self.distinctKeysNote] != nil
         }
         return survey
+    }
+
+    /// Shows `body` the records and renewals of one directory with their numbers, except those of erased shards.
+    func readAgain(
+        _ index: Int,
+        _ survey: Survey,
+        _ body: (LogEntry, _ key: UnsafeRawBufferPointer, _ number: Int) -> Void
+    ) throws(CommandFailure) {
+        let directory = survey.directories[index]
+        var count = 0
+        let recovery = try replay(index) { entry in
+            let key: UnsafeRawBufferPointer
+            switch entry {
+            case .record(let record): key = record.key
+            case .renewal(let renewal): key = renewal.key
+            case .shard: return
+            }
+            if !directory.isErased(key, number: count) { body(entry, key, count) }
+            count += 1
+        }
+        guard count == directory.recordCount else {
+            let fault = recovery.report.faults.first.map { "\($0)" } ?? "the files have changed while they were read"
+            throw CommandFailure("\(disks[index].path): \(fault)")
+        }
+    }
+
+    private func replay(_ index: Int, _ body: (LogEntry) -> Void) throws(CommandFailure) -> Recovery {
+        do throws(LogError) {
+            let recovery = try Recovery(disk: disks[index].disk, identity: nil)
+            while recovery.loadNext(body) {}
+            return recovery
+        } catch { throw CommandFailure("\(disks[index].path): \(error)") }
     }
 }

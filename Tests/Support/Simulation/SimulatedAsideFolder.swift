@@ -23,7 +23,10 @@ final class SimulatedAsideFolder: AsideFolder, @unchecked Sendable {
         var keys: Set<String> = []
         for (name, disk) in directories where AsideName(name) != nil {
             let recovery = try Recovery(disk: disk, identity: nil)
-            while recovery.loadNext({ if $0.kind == .live { keys.insert(String(decoding: $0.key, as: UTF8.self)) } }) {}
+            while recovery.loadNext({ entry in
+                guard case .record(let record) = entry, record.kind == .live else { return }
+                keys.insert(String(decoding: record.key, as: UTF8.self))
+            }) {}
             if !recovery.report.faults.isEmpty { return [] }
         }
         return keys

@@ -31,8 +31,7 @@ struct StoredData {
             recovery,
             pool: pool,
             routing: cluster.routing,
-            bucketCount: SimulatedProcess.bucketCount,
-            now: now
+            bucketCount: SimulatedProcess.bucketCount
         )
         log = try recovery.start(now: now.milliseconds)
     }

@@ -21,15 +21,13 @@ import Testing
 
     @Test func recordsWaitForADiskThatComesBack() throws {
         disk.setFaults { $0.failures = 1 }
-        let ordinal = appender.append(Row("k", "v", at: 1))
-        #expect(!log.flush(now: 1) && !log.state.takesTombstones)
+        appender.append(Row("k", "v", at: 1))
+        #expect(!log.flush(now: 1) && !log.hasGap)
         #expect(log.state.reason?.contains("input/output error") == true)
-        #expect(appender.durability(of: ordinal) == .pending)
         #expect(log.backlog(now: 500).milliseconds == 500)
 
         disk.setFaults { $0.failures = 0 }
         #expect(log.flush(now: 501) && log.state == .healthy)
-        #expect(appender.durability(of: ordinal) == .durable)
         #expect(log.backlog(now: 501).bytes == 0 && log.backlog(now: 501).milliseconds == 0)
         let loaded = try reload()
         #expect(loaded.rows["k"] != nil && loaded.faults.isEmpty && !loaded.recovery.report.wasClosed)
@@ -37,17 +35,31 @@ import Testing
 
     /// The event loop goes on, in bounded memory, while a flush hangs.
     @Test func aDiskThatDoesNotKeepUpLosesRecordsNotMemory() throws {
-        let first = appender.append(Row("k", "v", at: 1))
-        for time in 2..<1000 { appender.append(Row("k", "v", at: UInt64(time))) }
-        #expect(log.backlog(now: 0).bytes < 5 << 10)
-        #expect(appender.durability(of: first) == .lost)
-        #expect(log.state.reason?.contains("does not keep up") == true)
-        let last = appender.append(Row("k", "last", at: 1000))
+        for time in 1..<1000 { appender.append(Row("k\(time)", "v", at: UInt64(time))) }
+        #expect(log.backlog(now: 0).bytes < 6 << 10)
+        #expect(log.hasGap && log.state == .incomplete(reason: "records were dropped: the disk did not keep up"))
+        #expect(log.flush(now: 1) && log.wantsCheckpoint(liveBytes: 100))
+        appender.append(Row("last", "v", at: 1000))
+        try log.close()
 
-        #expect(log.flush(now: 1) && appender.durability(of: last) == .durable)
-        #expect(log.state == .incomplete(reason: "records were dropped: the disk did not keep up"))
-        #expect(log.wantsCheckpoint(liveBytes: 100))
-        #expect(try reload().faults == [.incomplete])
+        let loaded = try reload()
+        #expect(loaded.faults.isEmpty && !loaded.recovery.report.wasClosed && (1..<999).contains(loaded.rows.count))
+        #expect(Set(loaded.rows.keys) == Set(loaded.rows.keys.enumerated().map { "k\($0.offset + 1)" }), "a prefix")
+    }
+
+    @Test func afterAGapNothingCountsBeforeTheCheckpoint() throws {
+        for time in 1..<1000 { appender.append(Row("k", "v", at: UInt64(time))) }
+        let checkpoint = try log.beginCheckpoint(bytes: 100)
+        appender.append(Row("new", "v", at: 1000))
+        #expect(try log.flush(now: 1) && log.hasGap && Loaded(disk).rows["new"] == nil)
+        try checkpoint.finish()
+        #expect(try !log.hasGap && reload().rows["new"] != nil)
+    }
+
+    @Test func aCheckpointThatMeetsALossFails() throws {
+        let checkpoint = try log.beginCheckpoint(bytes: 100)
+        for time in 1..<1000 { appender.append(Row("k", "v", at: UInt64(time))) }
+        #expect(throws: DiskError.self) { try checkpoint.finish() }
     }
 
     @Test func aCheckpointHealsWhatWasLost() throws {
@@ -78,28 +90,15 @@ import Testing
         #expect(Set(loaded.rows.keys) == ["kept", "new"] && loaded.faults.isEmpty)
     }
 
-    @Test func aFullDiskTakesTombstones() throws {
-        let used = disk.usedBytes
-        disk.setFaults { $0.capacity = used }
-        var time: UInt64 = 0
-        while log.state.takesLiveRecords, time < 1000 {
-            time += 1
-            appender.append(Row("k\(time)", "v", at: time))
-            log.flush(now: 0)
-        }
-        #expect(log.state.takesTombstones && log.state.reason?.contains("no space left") == true)
-        let refused = appender.append(Row("k", "v", at: time + 1))
-        #expect(refused == 0 && appender.durability(of: refused) == .lost)
-        for number in 1...20 {
-            let ordinal = appender.append(Row(deleted: "k\(number)", at: time + 2))
-            #expect(log.flush(now: 0) && appender.durability(of: ordinal) == .durable)
-        }
-
+    @Test func aFullDiskKeepsAPrefixUntilItHasRoomForACheckpoint() throws {
+        fillDisk()
+        #expect(log.state.reason?.contains("no space left") == true)
         disk.setFaults { $0.capacity = .max }
         while log.tidy() {}
-        #expect(log.state.takesLiveRecords && log.wantsCheckpoint(liveBytes: 0), "the refused record is missing")
+        appender.append(Row(deleted: "k", at: 5000))
+        #expect(log.flush(now: 0) && log.hasGap && log.wantsCheckpoint(liveBytes: 1 << 20))
         let loaded = try reload()
-        #expect(loaded.faults == [.incomplete] && loaded.rows["k1"]?.kind == .deleted)
+        #expect(loaded.faults.isEmpty && loaded.rows["k"]?.kind == .live)
     }
 
     @Test func notesOutliveTheirSegments() throws {
@@ -147,11 +146,11 @@ import Testing
     private func fillDisk() {
         let used = disk.usedBytes
         disk.setFaults { $0.capacity = used + (100 << 10) }
-        for time in 1..<5000 where log.state.takesLiveRecords {
+        for time in 1..<5000 where !log.hasGap {
             appender.append(Row("k", "v", at: UInt64(time)))
             log.flush(now: 0)
         }
-        #expect(!log.state.takesLiveRecords)
+        #expect(log.hasGap)
     }
 
     @Test func aCheckpointFreesADiskThatTheLogHasFilled() throws {
@@ -195,9 +194,11 @@ import Testing
         #expect(try log.state == .healthy && !disk.names().contains { $0.hasPrefix("spare") })
     }
 
-    @Test func theLogLeavesACheckpointItsRoom() throws {
+    @Test func aCheckpointKeepsItsRoomOnAFullDisk() throws {
         let checkpoint = try log.beginCheckpoint(bytes: 100 << 10)
-        fillDisk()
+        let used = disk.usedBytes
+        disk.setFaults { $0.capacity = used }
+        appender.append(Row("k", "v", at: 1))
         let sweep = checkpoint.makeAppender()
         for key in 0..<300 { sweep.append(Row("\(key)", String(repeating: "v", count: 100), at: 1)) }
         try checkpoint.finish()

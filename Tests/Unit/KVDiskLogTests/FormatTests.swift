@@ -54,7 +54,7 @@ import Testing
         func number(_ offset: Int, _ count: Int) -> UInt64 {
             bytes[offset..<(offset + count)].reversed().reduce(0) { $0 << 8 | UInt64($1) }
         }
-        #expect(String(decoding: bytes[..<8], as: UTF8.self) == "ShardKV\n" && number(8, 4) == 3)
+        #expect(String(decoding: bytes[..<8], as: UTF8.self) == "ShardKV\n" && number(8, 4) == 4)
         #expect(number(32, 4) == 2 && number(36, 4) == 2 && String(decoding: bytes[40..<44], as: UTF8.self) == "c1n1")
         let frame = 4096
         #expect(number(frame + 4, 4) == 20 && number(frame + 8, 8) == 4096 && number(frame + 16, 8) == 4096)
@@ -63,6 +63,29 @@ import Testing
         let second: [UInt8] = [5, 0, 1, 77] + Array("a".utf8)
         let padding: [UInt8] = [0, 0, 0, 0]
         #expect(Array(bytes[(frame + 32)...]) == first + second + padding)
+    }
+
+    @Test func controlRecordsAreAsDocumented() throws {
+        let log = try Loaded(disk).recovery.start(now: 0)
+        let appender = log.makeAppender()
+        let version = Version(rawValue: 5)
+        Row("k", "", at: 5).withRecord {
+            let renewal = LogRenewal(key: $0.key, previous: Version(rawValue: 2), version: version, deadline: 9)
+            appender.append(together: [LogEntry.renewal(renewal)])
+        }
+        let events: [ShardEvent] = [.isAt(version), .isMixed(version), .isErased, .horizon(version)]
+        for event in events { appender.append(event, of: 7) }
+        try log.close()
+        let file = try #require(try disk.names().first { $0.hasPrefix("log") })
+        let starts: [[UInt8]] = [
+            [7, 9, 5, 9, 107, 0, 2], [3, 9, 0, 9, 1, 7], [3, 9, 0, 0, 2, 7], [3, 9, 5, 0, 3, 7], [3, 9, 5, 0, 4, 7],
+        ]
+        let expected = starts.flatMap { $0 + [UInt8](repeating: 0, count: 7) }
+        #expect(disk.contents(of: file)?.dropFirst(4096 + 32).starts(with: expected) == true)
+        var found: [ShardEvent] = []
+        let recovery = try Recovery(disk: disk, identity: nil)
+        while recovery.loadNext({ if case .shard(7, let event) = $0 { found.append(event) } }) {}
+        #expect(found == events)
     }
 
     @Test func neighboursMayDifferInAnyBits() throws {
@@ -89,7 +112,6 @@ import Testing
         }
         let whole: [UInt8] = [4, 1, 0x80, 1, 0, 65, 66]
         #expect(isRead(whole))
-        #expect(!isRead([7] + whole.dropFirst()), "there is no kind 3")
         for count in whole.indices { #expect(!isRead(Array(whole[..<count]))) }
         let greatest = [UInt8](repeating: 0xff, count: 9) + [1]
         for start in [greatest, [0] + greatest, [0xff] + greatest] { #expect(!isRead(start + whole)) }

@@ -13,12 +13,12 @@ import Testing
         return history.violations
     }
 
-    @Test func nothingDurableIsLost() {
+    @Test func eachShardIsAPrefixWithAllThatWasDurable() {
         for seed in 0..<Self.runs {
             for (hasFailures, hasDamage) in [(false, false), (true, false), (true, true)] {
                 let scenario = LogHistory.Scenario(seed: seed, hasFailures: hasFailures, hasDamage: hasDamage)
                 let violations = violations(scenario)
-                #expect(violations.isEmpty, "\(scenario)")
+                #expect(violations.isEmpty, "\(scenario): \(violations)")
             }
         }
     }

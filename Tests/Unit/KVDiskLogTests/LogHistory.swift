@@ -4,14 +4,15 @@ import KVDiskLog
 import KVSharding
 import SimulatedDisk
 
-/// A node's table and its log through several lives on a disk at its worst, and what the log has promised meanwhile.
+/// A node's shards and its log through several lives on a disk at its worst. After each life, every shard must be
+/// exactly as it was at one moment, and not older than the log has promised.
 struct LogHistory {
     /// What a program that uses the log must not do (docs/log.md).
     enum Mistake: CaseIterable {
         case appendsBeforeItStores
-        case forgetsDuringCheckpoints
-        case setsNoNotes
-        case forgetsWhileLoading
+        case changesAppenders
+        case finishesDuringAWrite
+        case dropsExpiredValuesWhileLoading
     }
 
     struct Scenario {
@@ -26,18 +27,58 @@ struct LogHistory {
         var cutAt: Int?
     }
 
+    /// How a life ends. A log that closes with a gap counts as cut.
     private enum End { case cut, mayBeClosed, closed }
 
-    private struct Waiting {
-        var row: Row
-        var appender: LogAppender
-        var ordinal: UInt64
+    /// One step of a shard. A key begins with the number of its shard.
+    private enum Change {
+        case rows([Row])
+        /// The row has the new version and deadline.
+        case renewal(Row, previous: Version)
+        case event(ShardEvent)
+    }
+
+    private struct Copy: Equatable {
+        var rows: [String: Row] = [:]
+        var position = Version.none
+
+        mutating func apply(_ change: Change) {
+            switch change {
+            case .rows(let changed):
+                for row in changed { rows[row.key] = row.kind == .live ? row : nil }
+                position = max(position, changed[0].version)
+            case .renewal(let row, let previous):
+                position = max(position, row.version)
+                guard var renewed = rows[row.key], renewed.version == previous else { return }
+                (renewed.version, renewed.deadline) = (row.version, row.deadline)
+                rows[row.key] = renewed
+            case .event(.isAt(let version)): position = version
+            case .event: self = Copy()
+            }
+        }
+    }
+
+    private struct Shard {
+        /// All states of this life. The last one is in memory.
+        var moments: [Copy]
+        /// The index of the moment that the log has called durable.
+        var durable = 0
+        /// A write that was interrupted between the table and the log. It holds the shard's lock.
+        var unfinished: Change?
+
+        var copy: Copy { moments[moments.count - 1] }
+
+        mutating func store(_ change: Change) {
+            moments.append(copy)
+            moments[moments.count - 1].apply(change)
+        }
     }
 
     private struct Sweep {
         var checkpoint: Checkpoint
         var appender: LogAppender
-        var startedAt: UInt64
+        var shard = 0
+        /// The shard's keys that are not written yet.
         var rest: [String]
     }
 
@@ -50,27 +91,13 @@ struct LogHistory {
     private var log: RecordLog!
     private var appenders: [LogAppender] = []
     private var sweep: Sweep?
-    private var table: [String: Row] = [:]
-    /// What the table has dropped because nobody needs it.
-    private var forgotten: [String: [Version]] = [:]
-
-    /// All that was ever appended.
-    private var written: [Version: Row] = [:]
-    private var waiting: [Waiting] = []
-    /// Stored by event loops that were interrupted before they could append them.
-    private var interrupted: [Row] = []
-    /// What the log said to be durable.
-    private var durable: [String: Row] = [:]
-    private var unflushed: [Row] = []
-    /// What was appended before a flush that succeeded: it is there, or the log says that something is missing.
-    private var flushed: [String: Row] = [:]
-    private var tombstonesOnFullDisk: Int?
-    private var wasDamaged = false
+    private var shards = [Shard](repeating: Shard(moments: [Copy()]), count: shardCount)
+    /// A file was damaged, and no checkpoint has followed.
+    private var isDamaged = false
     private(set) var violations: [String] = []
 
     static let identity = LogIdentity(cluster: "c1", node: "n1")
-    /// How long the table keeps tombstones, in milliseconds.
-    private static let retention: UInt64 = 10
+    private static let shardCount = 3
 
     init(_ scenario: Scenario) {
         self.scenario = scenario
@@ -101,127 +128,116 @@ struct LogHistory {
 
     private mutating func step() {
         switch random.number(0...99) {
-        case 0..<40: set()
-        case 40..<55: delete()
-        case 55..<75: flush()
+        case 0..<58: write(to: random.number(0...Self.shardCount - 1))
+        case 58..<75: flush()
         case 75..<79: passTime()
-        case 79..<83: forget()
-        case 83..<88: _ = log.tidy()
-        case 88..<98: sweepOn()
+        case 79..<84: _ = log.tidy()
+        case 84..<98: sweepOn()
         default: if scenario.hasFailures { changeDisk() }
         }
     }
 
     private mutating func passTime() {
-        for row in interrupted {
-            if scenario.mistake == .appendsBeforeItStores { table.merge(row) } else { append(row) }
-        }
-        interrupted = []
+        for shard in shards.indices { finishWrite(to: shard) }
         now += UInt64(random.number(1...30))
     }
 
-    private mutating func set() {
+    private mutating func makeRow(of shard: Int, key number: Int) -> Row {
+        let key = "\(shard)k\(number)"
+        if random.chance(0.25) { return Row(deleted: key, at: counter) }
+        let size = random.chance(0.1) ? random.number(0...3000) : 24
         let deadline = random.chance(0.4) ? now + UInt64(random.number(1...60)) : 0
-        let value = String(repeating: "v", count: random.chance(0.1) ? random.number(0...3000) : 24)
-        write(Row("k\(random.number(1...12))", value, at: nextVersion(), deadline: deadline))
+        return Row(key, "\(counter)" + String(repeating: "v", count: size), at: counter, deadline: deadline)
     }
 
-    private mutating func delete() {
-        write(Row(deleted: "k\(random.number(1...12))", at: nextVersion()))
-        if tombstonesOnFullDisk != nil { tombstonesOnFullDisk! += 1 }
-    }
-
-    private mutating func nextVersion() -> UInt64 {
+    private mutating func makeChange(of shard: Int) -> Change {
         counter += 1
-        return now << 16 | counter & 0xffff
-    }
-
-    private mutating func write(_ row: Row) {
-        written[row.version] = row
-        let isInterrupted = random.chance(0.25)
-        if scenario.mistake == .appendsBeforeItStores {
-            append(row)
-            if isInterrupted { interrupted.append(row) } else { table.merge(row) }
-        } else {
-            table.merge(row)
-            if isInterrupted { interrupted.append(row) } else { append(row) }
+        let number = random.number(1...4)
+        switch random.number(0...49) {
+        case 0: return .event(.isErased)
+        case 1..<5: return .event(.isAt(Version(rawValue: counter)))
+        case 5..<15: return .rows([makeRow(of: shard, key: number), makeRow(of: shard, key: number + 1)])
+        case 15..<25:
+            guard let old = shards[shard].copy.rows["\(shard)k\(number)"] else { fallthrough }
+            return .renewal(Row(old.key, "", at: counter, deadline: now + 1_000_000), previous: old.version)
+        default: return .rows([makeRow(of: shard, key: number)])
         }
     }
 
-    private mutating func append(_ row: Row) {
-        let appender = appenders.randomElement(using: &random)!
-        waiting.append(Waiting(row: row, appender: appender, ordinal: appender.append(row)))
-        unflushed.append(row)
+    private mutating func write(to shard: Int) {
+        finishWrite(to: shard)
+        let change = makeChange(of: shard)
+        if scenario.mistake == .appendsBeforeItStores { append(change, of: shard) } else { shards[shard].store(change) }
+        shards[shard].unfinished = change
+        if random.chance(0.75) { finishWrite(to: shard) }
+    }
+
+    private mutating func finishWrite(to shard: Int) {
+        guard let change = shards[shard].unfinished.take() else { return }
+        if scenario.mistake == .appendsBeforeItStores { shards[shard].store(change) } else { append(change, of: shard) }
+    }
+
+    private mutating func append(_ change: Change, of shard: Int) {
+        let appender = appenders[scenario.mistake == .changesAppenders ? random.number(0...1) : shard % 2]
+        switch change {
+        case .rows(let rows) where rows.count == 1: appender.append(rows[0])
+        case .rows(let rows):
+            rows[0].withRecord { first in
+                rows[1].withRecord { appender.append(together: [LogEntry.record(first), .record($0)]) }
+            }
+        case .renewal(let row, let previous):
+            row.withRecord {
+                let renewal = LogRenewal(key: $0.key, previous: previous, version: $0.version, deadline: $0.deadline)
+                appender.append(together: [LogEntry.renewal(renewal)])
+            }
+        case .event(let event): appender.append(event, of: shard)
+        }
     }
 
     private mutating func flush() {
-        // The first one may fail because of a record that is too large for a full disk.
-        if log.flush(now: now) || log.flush(now: now) {
-            for row in unflushed { flushed.merge(row) }
-            unflushed = []
-        } else if let count = tombstonesOnFullDisk, count < 10, disk.isPowered {
-            violations.append("a full disk takes no tombstones: \(log.state)")
-        }
-        settle()
-    }
-
-    private mutating func settle() {
-        for one in waiting where one.appender.durability(of: one.ordinal) == .durable { durable.merge(one.row) }
-        waiting.removeAll { $0.appender.durability(of: $0.ordinal) != .pending }
-    }
-
-    /// The table's own sweep: old tombstones go, and a note says up to which version.
-    private mutating func forget() {
-        let checkpoint = scenario.mistake == .forgetsDuringCheckpoints ? nil : sweep?.startedAt
-        let old = table.values.filter {
-            $0.kind == .deleted && $0.milliseconds < now - Self.retention && $0.milliseconds < checkpoint ?? .max
-        }
-        guard let last = old.map(\.version.rawValue).max() else { return }
-        let horizon = [(log.note("horizon") ?? []).word, last].max()!
-        if scenario.mistake != .setsNoNotes { log.setNote("horizon", to: [horizon].littleEndianBytes) }
-        for row in old {
-            table[row.key] = nil
-            forgotten[row.key, default: []].append(row.version)
+        guard log.flush(now: now), !log.hasGap else { return }
+        for (index, shard) in shards.enumerated() {
+            let isAhead = shard.unfinished != nil && scenario.mistake != .appendsBeforeItStores
+            shards[index].durable = shard.moments.count - (isAhead ? 2 : 1)
         }
     }
 
     private mutating func sweepOn() {
         guard var sweep else {
-            guard let checkpoint = try? log.beginCheckpoint(bytes: table.count * 100) else { return }
-            let appender = checkpoint.makeAppender()
-            sweep = Sweep(checkpoint: checkpoint, appender: appender, startedAt: now, rest: table.keys.sorted())
+            guard let checkpoint = try? log.beginCheckpoint(bytes: 1500) else { return }
+            let keys = shards[0].copy.rows.keys.sorted()
+            sweep = Sweep(checkpoint: checkpoint, appender: checkpoint.makeAppender(), rest: keys)
             return
         }
-        for key in sweep.rest.prefix(2) { if let row = table[key] { sweep.appender.append(row) } }
-        sweep.rest.removeFirst(min(2, sweep.rest.count))
+        for key in sweep.rest.prefix(3) {
+            if let row = shards[sweep.shard].copy.rows[key] { sweep.appender.append(row) }
+        }
+        sweep.rest.removeFirst(min(3, sweep.rest.count))
+        if sweep.rest.isEmpty {
+            sweep.appender.append(.isAt(shards[sweep.shard].copy.position), of: sweep.shard)
+            sweep.shard += 1
+            if sweep.shard < Self.shardCount { sweep.rest = shards[sweep.shard].copy.rows.keys.sorted() }
+        }
+        self.sweep = nil
         do {
             try sweep.checkpoint.write()
-            self.sweep = sweep
-            if sweep.rest.isEmpty {
-                try sweep.checkpoint.finish()
-                self.sweep = nil
-            }
+            guard sweep.shard == Self.shardCount else { return self.sweep = sweep }
+            if scenario.mistake != .finishesDuringAWrite { passTime() }
+            try sweep.checkpoint.finish()
+            isDamaged = false
         } catch {
             sweep.checkpoint.cancel()
-            self.sweep = nil
         }
-        settle()
     }
 
     private mutating func changeDisk() {
         let isFull = random.chance(0.4)
-        if isFull {
-            // What failed before may have used the reserve up.
-            disk.setFaults { $0 = .init() }
-            while log.tidy() {}
-        }
         let failures = isFull ? 0 : [0, 0, 0.02, 0.2, 1].randomElement(using: &random)!
         let used = disk.usedBytes
         disk.setFaults {
             $0.failures = failures
             $0.capacity = isFull ? used : .max
         }
-        tombstonesOnFullDisk = isFull && log.state == .healthy ? 0 : nil
     }
 
     // MARK: Between two lives
@@ -232,13 +248,8 @@ struct LogHistory {
         if disk.isPowered, random.chance(0.5) {
             end = .mayBeClosed
             passTime()
-            if (try? log.close()) != nil {
-                end = .closed
-                settle()
-                for row in unflushed { flushed.merge(row) }
-            }
+            if (try? log.close()) != nil { end = log.hasGap ? .cut : .closed }
         }
-        tombstonesOnFullDisk = nil
         disk.cutPower(after: 0)
         disk.restart()
         disk.setFaults { $0 = .init() }
@@ -263,17 +274,11 @@ struct LogHistory {
 
     /// Reads the directory until the power holds, and compares.
     private mutating func recover(after end: End, damaged: String? = nil) {
-        var found: [String: Row] = [:]
+        var found: [Copy] = []
         while true {
             do {
-                found = [:]
                 let recovery = try Recovery(disk: disk, identity: Self.identity, configuration: configuration)
-                while recovery.loadNext({ record in
-                    let row = Row(record)
-                    if written[row.version] != row { violations.append("never written: \(row)") }
-                    let isDropped = scenario.mistake == .forgetsWhileLoading && !row.isVisible(at: now)
-                    if !isDropped { found.merge(row) }
-                }) {}
+                found = replay(recovery)
                 if disk.isPowered {
                     check(found, recovery, after: end, damaged: damaged)
                     log = try recovery.start(now: now)
@@ -287,53 +292,42 @@ struct LogHistory {
             }
             disk.restart()
         }
-        appenders = (0..<3).map { _ in log.makeAppender() }
-        table = found
-        forgotten = [:]
-        durable = found
-        flushed = found
-        unflushed = []
-        waiting = []
-        interrupted = []
+        appenders = (0..<2).map { _ in log.makeAppender() }
+        shards = found.map { Shard(moments: [$0]) }
     }
 
-    private mutating func check(_ found: [String: Row], _ recovery: Recovery, after end: End, damaged: String?) {
+    private func replay(_ recovery: Recovery) -> [Copy] {
+        var copies = [Copy](repeating: Copy(), count: Self.shardCount)
+        func shard(of key: UnsafeRawBufferPointer) -> Int { Int(key[0] - UInt8(ascii: "0")) }
+        while recovery.loadNext({ entry in
+            switch entry {
+            case .record(let record): copies[shard(of: record.key)].apply(.rows([Row(record)]))
+            case .renewal(let renewal):
+                let (key, index) = (String(decoding: renewal.key, as: UTF8.self), shard(of: renewal.key))
+                let isExpired = TimeToLive.isExpired(deadline: copies[index].rows[key]?.deadline ?? 0, now: now)
+                if isExpired, scenario.mistake == .dropsExpiredValuesWhileLoading { copies[index].rows[key] = nil }
+                let row = Row(key, "", at: renewal.version.rawValue, deadline: renewal.deadline)
+                copies[index].apply(.renewal(row, previous: renewal.previous))
+            case .shard(let shard, let event): copies[shard].apply(.event(event))
+            }
+        }) {}
+        return copies
+    }
+
+    private mutating func check(_ found: [Copy], _ recovery: Recovery, after end: End, damaged: String?) {
         let report = recovery.report
         // One copy of the manifest is enough.
-        let hasFiles = damaged?.hasPrefix("manifest") ?? true
-        wasDamaged = wasDamaged || !hasFiles
-        if !wasDamaged {
-            let allowed: Set<LogFault> = scenario.hasFailures ? [.incomplete] : []
-            let alarms = report.faults.filter { !allowed.contains($0) }
-            if !alarms.isEmpty { violations.append("false alarm: \(alarms)") }
-            if end != .mayBeClosed, report.wasClosed != (end == .closed) { violations.append("ended by \(end)") }
+        if damaged?.hasPrefix("manifest") == false { isDamaged = true }
+        guard report.faults.isEmpty else {
+            if !isDamaged { violations.append("false alarm: \(report.faults)") }
+            return
         }
-        let horizon = (recovery.notes["horizon"] ?? []).word
-        if hasFiles { compare(found, durable, "durable", horizon) }
-        if report.faults.isEmpty { compare(found, flushed, "flushed", horizon) }
-        if report.hasEverything, end == .closed { compare(found, table, "closed", horizon) }
-    }
-
-    private mutating func compare(_ found: [String: Row], _ promised: [String: Row], _ what: String, _ horizon: UInt64)
-    {
-        for promise in promised.values {
-            let row = found[promise.key]
-            if let row, row.version >= promise.version { continue }
-            // If the table has forgotten it, or something newer, then the note tells of that, and nothing older comes
-            // back.
-            let isForgotten = forgotten[promise.key, default: []].contains {
-                $0 >= promise.version && $0.rawValue <= horizon
-            }
-            // A loader that keeps no tombstones is wrong only where an older value takes their place.
-            let isExcused = scenario.mistake == .forgetsWhileLoading && !promise.isVisible(at: now)
-            if !isForgotten && !isExcused || row?.isVisible(at: now) == true {
-                violations.append("\(what) is lost: \(promise), found \(row.map { "\($0)" } ?? "nothing")")
-            }
+        if end != .mayBeClosed, report.wasClosed != (end == .closed) { violations.append("ended by \(end)") }
+        for (index, shard) in shards.enumerated() {
+            let oldest = report.wasClosed ? shard.moments.count - 1 : shard.durable
+            if shard.moments[oldest...].contains(found[index]) { continue }
+            let what = shard.moments.contains(found[index]) ? "has lost durable writes" : "never was like this"
+            violations.append("shard \(index) at \(found[index].position) \(what)")
         }
     }
-}
-
-extension [UInt8] {
-    /// 0 where there are none.
-    fileprivate var word: UInt64 { withUnsafeBytes { [UInt64](littleEndian: $0) }.first ?? 0 }
 }

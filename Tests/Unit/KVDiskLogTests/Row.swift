@@ -32,29 +32,15 @@ struct Row: Hashable {
         kind = record.kind
     }
 
-    func isVisible(at now: UInt64) -> Bool { kind == .live && !TimeToLive.isExpired(deadline: deadline, now: now) }
-
-    /// When it was written, if its version has that time above its lowest 16 bits.
-    var milliseconds: UInt64 { version.rawValue >> 16 }
-}
-
-extension LogAppender {
-    @discardableResult
-    func append(_ row: Row) -> UInt64 {
-        Array(row.key.utf8).withUnsafeBytes { key in
-            Array(row.value.utf8).withUnsafeBytes { value in
-                append(
-                    LogRecord(key: key, value: value, version: row.version, deadline: row.deadline, kind: row.kind)
-                )
+    func withRecord<Result>(_ body: (LogRecord) -> Result) -> Result {
+        Array(key.utf8).withUnsafeBytes { key in
+            Array(value.utf8).withUnsafeBytes { value in
+                body(LogRecord(key: key, value: value, version: version, deadline: deadline, kind: kind))
             }
         }
     }
 }
 
-extension Dictionary<String, Row> {
-    /// What a table does: the greatest version stays.
-    mutating func merge(_ row: Row) {
-        if let known = self[row.key], known.version >= row.version { return }
-        self[row.key] = row
-    }
+extension LogAppender {
+    func append(_ row: Row) { row.withRecord { append($0) } }
 }

@@ -4,11 +4,16 @@ import SimulatedDisk
 /// What a directory gives back.
 struct Loaded {
     var recovery: Recovery
+    /// The last record of each key.
     var rows: [String: Row] = [:]
 
     init(_ disk: any Disk, _ configuration: RecordLog.Configuration = .small) throws(LogError) {
         recovery = try Recovery(disk: disk, identity: .test, configuration: configuration)
-        while recovery.loadNext({ rows.merge(Row($0)) }) {}
+        while recovery.loadNext({ entry in
+            guard case .record(let record) = entry else { return }
+            let row = Row(record)
+            rows[row.key] = row
+        }) {}
     }
 
     var faults: [LogFault] { recovery.report.faults }

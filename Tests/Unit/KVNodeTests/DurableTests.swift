@@ -49,7 +49,7 @@ import Testing
         disk.restart()
         let recovery = try Recovery(disk: disk, identity: nil)
         var count = 0
-        while recovery.loadNext({ _ in count += 1 }) {}
+        while recovery.loadNext({ if case .record = $0 { count += 1 } }) {}
         #expect(count == 4)
     }
 
@@ -73,12 +73,16 @@ import Testing
         #expect(server.exchange(set(2)).isEmpty)
     }
 
-    /// The third record makes the log drop the two before it, and is flushed itself.
-    @Test func aFlushedRecordDoesNotVouchForADroppedOne() {
+    /// The log drops the third record, because too much waits for the disk.
+    @Test func afterADroppedRecordNothingIsDurableBeforeACheckpoint() {
         #expect(server.exchange(set(1, bytes: 5000) + set(2, bytes: 5000) + set(3)).isEmpty)
         server.node.flushLog()
-        let headers = server.exchange([]).map(\.header)
-        #expect(headers.count == 3 && headers.prefix(2).allSatisfy { $0.code == RPCError.notDurable.headerCode })
+        #expect(server.exchange([]).map(\.header.code) == Array(repeating: RPCError.notDurable.headerCode, count: 3))
+        #expect(server.exchange(set(4)).map { $0.header.code != 0 } == [true])
+        while server.node.advanceCheckpoint() {}
+        #expect(server.exchange(set(5)).isEmpty)
+        server.node.flushLog()
+        #expect(server.exchange([]).map(\.header.code) == [0])
     }
 
     @Test func writesThatComeAfterAFlushWaitForTheNextOne() {
@@ -95,25 +99,6 @@ import Testing
         for _ in 0..<4 { server.node.flushLog() }
         let headers = server.exchange([]).map(\.header)
         #expect(headers.map(\.requestID) == [1, 2] && headers.allSatisfy { $0.code != 0 })
-    }
-
-    /// The disk may have dropped the tombstone that the key has, and still have the value before it.
-    @Test func aDeleteOfAKeyWithoutAValueGetsToTheDisk() throws {
-        _ = server.exchange(set(1))
-        server.node.flushLog()
-        server.run()
-        let large = [UInt8](repeating: 1, count: 5000)
-        _ = try server.call(DeleteRequest(key: [1], durability: .memory))
-        for key: UInt8 in 2...4 { _ = try server.call(SetRequest(key: [key], value: large, durability: .memory)) }
-        server.node.flushLog()
-        let delete = server.exchange(Server.frame(.delete, 9, DeleteRequest(key: [1]).encoded()))
-        server.node.flushLog()
-        #expect(delete.isEmpty && server.exchange([]).map(\.header.code) == [0])
-        disk.restart()
-        var kinds: [RecordKind] = []
-        let recovery = try Recovery(disk: disk, identity: nil)
-        while recovery.loadNext({ if $0.key.elementsEqual([1]) { kinds.append($0.kind) } }) {}
-        #expect(kinds == [.live, .deleted])
     }
 
     @Test func withoutALogADurableWriteIsNotExecuted() {

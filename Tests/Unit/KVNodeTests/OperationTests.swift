@@ -200,7 +200,7 @@ import Testing
         replicas.n1.node.flushLog()
         let recovery = try Recovery(disk: replicas.disks[0], identity: LogIdentity(cluster: "test", node: "n1"))
         var counts: [Version: Int] = [:]
-        while recovery.loadNext({ counts[$0.version, default: 0] += 1 }) {}
+        while recovery.loadNext({ if case .record(let record) = $0 { counts[record.version, default: 0] += 1 } }) {}
         #expect(Set(counts.values) == [7] && counts.count < 10)
     }
 }

@@ -21,14 +21,21 @@ final class Replicas {
 
     var all: [Server] { [n1, n2, n3] }
 
-    init(shardCount: Int = 1, memoryLimitBytes: Int = 0, hasDisks: Bool = false, members: Int = 3) {
+    init(
+        shardCount: Int = 1,
+        memoryLimitBytes: Int = 0,
+        hasDisks: Bool = false,
+        members: Int = 3,
+        ablations: Ablations = []
+    ) {
         let disks = hasDisks ? (1...3).map { SimulatedDisk(seed: $0) } : []
         let servers = (0..<3).map { index in
             Server(
                 name: "n\(index + 1)",
                 shardCount: shardCount,
                 memoryLimitBytes: memoryLimitBytes,
-                durableLog: hasDisks ? try! disks[index].startLog() : nil
+                durableLog: hasDisks ? try! disks[index].startLog() : nil,
+                ablations: ablations
             )
         }
         (n1, n2, n3, self.disks) = (servers[0], servers[1], servers[2], disks)
@@ -72,7 +79,7 @@ final class Replicas {
                 publication.isFirstMember = isFirst
                 publication.others = (members + joining).filter { $0 !== server }.map(\.node.name)
                 change(&publication)
-                if server.node.table.store(shard) == nil { server.node.host(shard, usesCopy: false) }
+                if server.node.table.store(shard) == nil { server.node.host(shard) }
                 server.node.publish(shard, publication)
                 server.setLease(isMember, of: shard)
             }

@@ -37,7 +37,8 @@ final class Server {
         owned: Set<Int>? = nil,
         limits: Limits = Limits(maxKeyBytes: 100, maxValueBytes: 1 << 20),
         memoryLimitBytes: Int = 0,
-        durableLog: RecordLog? = nil
+        durableLog: RecordLog? = nil,
+        ablations: Ablations = []
     ) {
         self.limits = limits
         node = Node(
@@ -47,6 +48,7 @@ final class Server {
             settings: ClusterSettings(durability: durableLog == nil ? .memory : .durable, limits: limits),
             pool: MemoryPool(limitBytes: memoryLimitBytes, hashSeed: 7),
             serverVersion: "test",
+            ablations: ablations,
             log: durableLog,
             environment: world
         )

@@ -6,13 +6,15 @@ import Testing
 
 @Suite struct BulkLoaderTests {
     /// Few stripes, so that bins fill; and values on both sides of the size that goes past the bins.
-    @Test(arguments: [0, 7, 3333, 1_000_000]) func itStoresWhatSingleMergesWould(expectedCount: Int) {
+    @Test(arguments: [0, 7, 3333, 1_000_000]) func theLastRecordOfAKeyWins(expectedCount: Int) {
         var random = SeededGenerator(seed: 1)
         let pool = MemoryPool(hashSeed: 1)
         let loaded = (0..<3).map { _ in ShardStore(pool: pool, stripeCount: 1) }
         let merged = (0..<3).map { _ in ShardStore(pool: pool, stripeCount: 1) }
+        var last: [[UInt8]: Record] = [:]
+        var horizon = Version.none
         for store in loaded { store.expect(expectedCount) }
-        var loader = BulkLoader(stores: loaded, pool: pool, now: 100)
+        var loader = BulkLoader(stores: loaded, pool: pool)
         for _ in 0..<30_000 {
             let record = Record(
                 key: Array("key \(random.next() % 10_000)".utf8),
@@ -21,8 +23,24 @@ import Testing
                 expiresAt: [0, 50, 200].randomElement(using: &random)!,
                 kind: [.live, .live, .deleted].randomElement(using: &random)!
             )
+            if var renewed = last[record.key], random.next() % 4 == 0 {
+                let isOfOtherValue = random.next() % 4 == 0
+                record.key.withUnsafeBytes { key in
+                    loader.renew(
+                        in: Int(RoutingHash.fnv1(key)) % 3,
+                        key: key,
+                        from: isOfOtherValue ? .none : renewed.version,
+                        to: record.version,
+                        expiresAt: record.expiresAt
+                    )
+                }
+                (renewed.version, renewed.expiresAt) = (record.version, record.expiresAt)
+                if !isOfOtherValue { last[record.key] = renewed }
+                continue
+            }
+            last[record.key] = record.kind == .live ? record : nil
+            if record.kind != .live { horizon = max(horizon, record.version) }
             record.key.withUnsafeBytes { key in
-                merged[Int(RoutingHash.fnv1(key)) % 3].merge(record, now: 100)
                 record.value.withUnsafeBytes {
                     loader.add(
                         to: Int(RoutingHash.fnv1(key)) % 3,
@@ -36,9 +54,31 @@ import Testing
             }
         }
         loader.finish()
+        for record in last.values {
+            merged[Int(record.key.withUnsafeBytes { RoutingHash.fnv1($0) }) % 3].merge(record, now: 100)
+        }
+        #expect(loaded.map(\.horizon).max() == horizon)
         for (one, other) in zip(loaded, merged) {
             #expect(one.contents() == other.contents() && one.digests.read() == other.digests.read())
         }
+    }
+
+    @Test func deletedAndOverwrittenValuesDoNotCountTowardsTheLimit() {
+        let pool = MemoryPool(limitBytes: 4 << 20, hashSeed: 1)
+        var loader = BulkLoader(stores: [ShardStore(pool: pool, stripeCount: 1)], pool: pool)
+        [UInt8](repeating: 1, count: 4000).withUnsafeBytes { value in
+            for number in 0..<5000 {
+                for (key, kind) in [(number, RecordKind.live), (number, .live), (number - 800, .deleted)] {
+                    withUnsafeBytes(of: key) {
+                        let bytes = kind == .live ? value : $0
+                        loader.add(to: 0, key: $0, value: bytes, version: .none, expiresAt: 0, kind: kind)
+                    }
+                }
+            }
+        }
+        loader.finish()
+        let (isOverLimit, statistics) = (loader.isOverLimit, loader.stores[0].statistics)
+        #expect(!isOverLimit && statistics.liveCount == 800 && statistics.tombstoneCount == 0)
     }
 
     @Test func aTableThatExpectsItsRecordsDoesNotGrow() {
@@ -61,7 +101,7 @@ import Testing
             let pool = MemoryPool(hashSeed: 1)
             let store = ShardStore(pool: pool, stripeCount: 8)
             store.expect(expected)
-            var loader = BulkLoader(stores: [store], pool: pool, now: 0)
+            var loader = BulkLoader(stores: [store], pool: pool)
             for number in 0..<20_000 {
                 withUnsafeBytes(of: number) {
                     loader.add(to: 0, key: $0, value: $0, version: Version(rawValue: 1), expiresAt: 0, kind: .live)
@@ -77,7 +117,7 @@ import Testing
     @Test func itTellsWhenTheSystemHasNoMemory() async {
         await #expect(processExitsWith: .success) {
             let pool = MemoryPool(hashSeed: 1)
-            var loader = BulkLoader(stores: [ShardStore(pool: pool, stripeCount: 1)], pool: pool, now: 0)
+            var loader = BulkLoader(stores: [ShardStore(pool: pool, stripeCount: 1)], pool: pool)
             [UInt8](repeating: 1, count: 1000).withUnsafeBytes { bytes in
                 var limit = rlimit(rlim_cur: 1, rlim_max: 1)
                 setrlimit(Int32(RLIMIT_AS.rawValue), &limit)

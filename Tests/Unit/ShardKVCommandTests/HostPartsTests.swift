@@ -57,7 +57,11 @@ struct HostPartsTests {
     @Test func anArchiveInPartsGivesTheNewestValueOfEachKeyOnce() async throws {
         let folder = FileManager.default.temporaryDirectory.appending(path: "shardkv-\(UUID().uuidString)").path
         defer { try? FileManager.default.removeItem(atPath: folder) }
-        func write(_ node: String, _ records: [(key: UInt8, version: UInt64, kind: RecordKind)]) throws {
+        func write(
+            _ node: String,
+            _ records: [(key: UInt8, version: UInt64, kind: RecordKind)],
+            then more: (RecordLog, LogAppender) -> Void = { _, _ in }
+        ) throws {
             var configuration = RecordLog.Configuration()
             (configuration.reservedSegments, configuration.segmentBytes) = (0, 1 << 20)
             let disk = try FileDisk(path: "\(folder)/\(node)", creates: true)
@@ -74,15 +78,32 @@ struct HostPartsTests {
                     appender.append(LogRecord(key: key, value: value, version: version, deadline: 0, kind: kind))
                 }
             }
+            more(log, appender)
             try log.close()
         }
-        try write("n1", (0..<50).map { ($0, 2, .live) } + [(0, 3, .deleted), (1, 4, .live)])
+        try write(
+            "n1",
+            (0..<50).map { ($0, 2, .live) } + [(0, 3, .deleted), (1, 4, .live), (2, 9, .live), (2, 2, .live)]
+        )
         try write("n2", (0..<50).map { ($0, 2, .live) } + [(1, 3, .deleted), (2, 1, .live), (3, 2, .deleted)])
         let archive = try RecordArchive(["\(folder)/n1", "\(folder)/n2"])
         var batches = archive.batches(try archive.read(), indexLimit: 20)
         var found: [[UInt8]] = []
         while let batch = try await batches.next() { found += batch.records.map { $0.key + $0.value } }
         #expect(found.sorted { $0[0] < $1[0] } == [[1, 4], [2, 2]] + (4..<50).map { [$0, 2] })
+
+        // Keys 0 and 2 are of one shard, and key 1 of the other.
+        try write("n4", (0..<3).map { ($0, 2, .live) }) { log, appender in
+            log.setNote("routing", to: [2] + [UInt8](repeating: 0, count: 15))
+            [UInt8]([0]).withUnsafeBytes { appender.append(.isErased, of: KeyRouting(shardCount: 2).shard(of: $0)) }
+            [UInt8]([1]).withUnsafeBytes { key in
+                let (old, new) = (Version(rawValue: 2), Version(rawValue: 3))
+                appender.append(together: [LogEntry.renewal(.init(key: key, previous: old, version: new, deadline: 7))])
+            }
+        }
+        let erased = try RecordArchive(["\(folder)/n4"])
+        batches = erased.batches(try erased.read())
+        #expect(try await batches.next()?.records.map { $0.key + $0.value + [UInt8($0.deadline)] } == [[1, 2, 7]])
 
         // A data directory brings its set-aside copies, once.
         try write("n3", [(0, 2, .live)])

@@ -76,25 +76,6 @@ import Testing
         #expect(cluster.get("key", on: "n1") == (isRuleOff ? "value" : "nothing"), story(cluster))
     }
 
-    /// R14: tombstones wait for a disk that does not take them.
-    @Test(arguments: [false, true]) func aDiskThatFailsBringsNothingBack(isRuleOff: Bool) throws {
-        let (cluster, map) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
-            $0.hasDisks = true
-            $0.ablations = isRuleOff ? [.tombstones] : []
-            $0.isDurableByDefault = false
-        }
-        #expect(cluster.set("key", "value", on: "n1") == "done")
-        cluster.run(milliseconds: 1000)
-        cluster.setDiskFaults("n2", failures: 1, isFull: false)
-        #expect(cluster.delete("key", on: "n1") == "done", "only durable writes are refused")
-        cluster.run(milliseconds: 100_000)
-        cluster.cutPower(["n1", "n2"])
-        cluster.mendDisks()
-        restart(cluster, ["n1", "n2"])
-        #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
-        #expect(cluster.get("key", on: "n1") == (isRuleOff ? "value" : "nothing"), story(cluster))
-    }
-
     /// R10: an empty disk in the place of a full one is a loss, and is told.
     @Test(arguments: [[], [Ablation.diskIncarnation]]) func aNewDiskIsNoCopy(ablations: Set<Ablation>) throws {
         let (cluster, map) = try makeCluster([["n1"]], ["n1"]) {

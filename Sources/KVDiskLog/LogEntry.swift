@@ -1,0 +1,111 @@
+package import KVCore
+
+/// What a log holds. Entries are replayed in the order in which they were appended, and the last one of a key wins.
+package enum LogEntry {
+    case record(LogRecord)
+    case renewal(LogRenewal)
+    case shard(Int, ShardEvent)
+
+    /// `.none` for the erasure of a shard.
+    package var version: Version {
+        switch self {
+        case .record(let record): record.version
+        case .renewal(let renewal): renewal.version
+        case .shard(_, .isAt(let version)), .shard(_, .isMixed(let version)), .shard(_, .horizon(let version)): version
+        case .shard(_, .isErased): .none
+        }
+    }
+}
+
+/// A new deadline and version for the same value. It borrows its key, as a `LogRecord` does.
+package struct LogRenewal {
+    package var key: UnsafeRawBufferPointer
+    /// The version of the value that is renewed. Replay leaves any other value alone: a checkpoint may hold a newer
+    /// one, and a damaged file an older one.
+    package var previous: Version
+    package var version: Version
+    /// In milliseconds since 1970; 0 = never.
+    package var deadline: UInt64
+
+    package init(key: UnsafeRawBufferPointer, previous: Version, version: Version, deadline: UInt64) {
+        self.key = key
+        self.previous = previous
+        self.version = version
+        self.deadline = deadline
+    }
+}
+
+/// What happens to a node's copy of a shard, apart from its records.
+package enum ShardEvent: Sendable, Hashable {
+    /// The copy is exactly the shard after this entry of its stream. Each later record advances that position.
+    case isAt(Version)
+    /// The copy was at this position, and takes records in any order from here on.
+    case isMixed(Version)
+    /// The node has no copy any more.
+    case isErased
+    /// The copy may lack tombstones up to this version.
+    case horizon(Version)
+}
+
+// MARK: Encoding
+
+extension LogEntry {
+    /// The first byte of a control record's value. The other eight are a renewal's previous version, or a shard.
+    private enum Control: UInt8 {
+        case renewal, isAt, isMixed, isErased, horizon
+
+        static let valueBytes = 9
+    }
+
+    /// Nil = a note, or a control record that this format does not have.
+    @inline(always)
+    init?(_ header: RecordHeader, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+        let (version, deadline) = (header.version, header.deadline)
+        switch header.kind {
+        case .live, .deleted:
+            let kind: RecordKind = header.kind == .live ? .live : .deleted
+            self = .record(LogRecord(key: key, value: value, version: version, deadline: deadline, kind: kind))
+        case .note: return nil
+        case .control:
+            guard value.count == Control.valueBytes, let control = Control(rawValue: value[0]) else { return nil }
+            let number = value.baseAddress!.word(at: 1)
+            switch control {
+            case .renewal:
+                let previous = Version(rawValue: number)
+                self = .renewal(LogRenewal(key: key, previous: previous, version: version, deadline: deadline))
+            case .isAt: self = .shard(Int(clamping: number), .isAt(version))
+            case .isMixed: self = .shard(Int(clamping: number), .isMixed(version))
+            case .isErased: self = .shard(Int(clamping: number), .isErased)
+            case .horizon: self = .shard(Int(clamping: number), .horizon(version))
+            }
+        }
+    }
+
+    /// Calls `body` with the entry's header, key and value, as a file has them.
+    func withParts<Result>(_ body: (RecordHeader, UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Result) -> Result {
+        var (key, deadline) = (UnsafeRawBufferPointer(start: nil, count: 0), UInt64(0))
+        let (control, number): (Control, UInt64)
+        switch self {
+        case .record(let record): return body(RecordHeader(record), record.key, record.value)
+        case .renewal(let renewal):
+            (key, deadline) = (renewal.key, renewal.deadline)
+            (control, number) = (.renewal, renewal.previous.rawValue)
+        case .shard(let shard, .isAt): (control, number) = (.isAt, UInt64(shard))
+        case .shard(let shard, .isMixed): (control, number) = (.isMixed, UInt64(shard))
+        case .shard(let shard, .isErased): (control, number) = (.isErased, UInt64(shard))
+        case .shard(let shard, .horizon): (control, number) = (.horizon, UInt64(shard))
+        }
+        let header = RecordHeader(
+            version: version,
+            deadline: deadline,
+            kind: .control,
+            keyBytes: key.count,
+            valueBytes: Control.valueBytes
+        )
+        return withUnsafeTemporaryAllocation(byteCount: Control.valueBytes, alignment: 1) { value in
+            value[0] = control.rawValue
+            value.baseAddress!.set(number, at: 1)
+            return body(header, key, UnsafeRawBufferPointer(rebasing: value[..<Control.valueBytes]))
+        }
+    }
+}

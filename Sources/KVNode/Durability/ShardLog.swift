@@ -1,0 +1,56 @@
+import KVCore
+import KVDiskLog
+import KVSharding
+
+/// One shard's way into the node's log. Use it under the shard's lock, right after the change in memory: then the log
+/// has the shard's changes in the order in which they happened.
+struct ShardLog {
+    private let shard: Int
+    /// The node keeps both alive.
+    private let log: Unmanaged<NodeLog>
+    private let appender: Unmanaged<LogAppender>
+
+    init(_ log: NodeLog, shard: Int) {
+        self.shard = shard
+        self.log = .passUnretained(log)
+        appender = .passUnretained(log.appender(of: shard))
+    }
+
+    @inline(__always)
+    func append(_ record: StreamEntry.Record, _ version: Version) {
+        appender._withUnsafeGuaranteedRef { $0.append(logged(record, version)) }
+    }
+
+    @inline(never)
+    func append(_ event: ShardEvent) { appender.takeUnretainedValue().append(event, of: shard) }
+
+    /// Puts all records of an entry into one frame, so that a crash leaves all of them or none.
+    @inline(never)
+    func appendRecords(of entry: StreamEntry, shift: ClockShift) {
+        var entries: [LogEntry] = []
+        entry.forEachRecord { record, _ in
+            var record = record
+            record.deadline = shift.convert(record.deadline)
+            entries.append(.record(logged(record, entry.header.version)))
+        }
+        appender.takeUnretainedValue().append(together: entries)
+    }
+
+    func flushSoon() { log.takeUnretainedValue().flushSoon() }
+
+    @inline(__always)
+    private func logged(_ record: StreamEntry.Record, _ version: Version) -> LogRecord {
+        let deadline = log._withUnsafeGuaranteedRef { $0.byWallClock(MonotonicTime(milliseconds: record.deadline)) }
+        return LogRecord(
+            key: record.key,
+            value: record.value,
+            version: version,
+            deadline: deadline.milliseconds,
+            kind: record.kind
+        )
+    }
+}
+
+extension ShardEvent {
+    init(_ position: CopyPosition) { self = position.isMixed ? .isMixed(position.version) : .isAt(position.version) }
+}

@@ -1,0 +1,140 @@
+import KVCore
+import KVDiskLog
+import KVSharding
+import KVStorage
+import KVWire
+import SimulatedDisk
+import Testing
+
+@testable import KVNode
+
+/// What a start finds on the disk is what the node had in memory, with the same position.
+@Suite struct PositionTests {
+    private func load(_ disk: SimulatedDisk, shardCount: Int = 1) throws -> FoundRecords {
+        try FoundRecords(
+            Recovery(disk: disk, identity: nil),
+            pool: MemoryPool(hashSeed: 1),
+            routing: KeyRouting(shardCount: shardCount)
+        )
+    }
+
+    /// Flushes the log of a node, and reads its disk.
+    private func load(_ index: Int, of replicas: Replicas) throws -> FoundRecords {
+        replicas.all[index].node.flushLog()
+        return try load(replicas.disks[index])
+    }
+
+    private func write(_ key: UInt8, _ value: UInt8?, to replicas: Replicas) {
+        let (view, call) = (replicas.view, replicas.call())
+        if let value {
+            _ = replicas.n1.submit(SetRequest(key: [key], value: [value], view: view, call: call, durability: .memory))
+        } else {
+            _ = replicas.n1.submit(DeleteRequest(key: [key], view: view, call: call, durability: .memory))
+        }
+        replicas.settle()
+    }
+
+    private func checkpoint(_ server: Server) { while server.node.advanceCheckpoint(isWanted: true) {} }
+
+    private func ablations(_ rule: Ablation?) -> Ablations { Ablations([rule].compactMap(\.self)) }
+
+    @Test(arguments: [nil, Ablation.positionRecord]) func anEntryWithoutRecordsMovesThePosition(without rule: Ablation?)
+        throws
+    {
+        let replicas = Replicas(hasDisks: true, ablations: ablations(rule))
+        write(1, 1, to: replicas)
+        #expect(try load(1, of: replicas).positions == [1: CopyPosition(version: Version(view: 2, count: 2))])
+        replicas.publish(replicas.all)
+        replicas.settle()
+        let opening = CopyPosition(version: Version(view: 3, count: 1))
+        #expect(replicas.n2.position == opening)
+        #expect(try (load(1, of: replicas).positions == [1: opening]) == (rule == nil))
+    }
+
+    @Test(arguments: [false, true]) func aStartLoadsNoDeletedKeys(hasCheckpoint: Bool) throws {
+        let replicas = Replicas(hasDisks: true)
+        write(1, 1, to: replicas)
+        write(1, nil, to: replicas)
+        let last = replicas.n2.last
+        replicas.n2.node.drop(1)
+        if hasCheckpoint { checkpoint(replicas.n2) }
+        let copy = try #require(load(1, of: replicas).copies[1])
+        #expect(copy.position == CopyPosition(version: last) && copy.position == replicas.n2.node.kept[1]?.position)
+        #expect(copy.store.statistics == ShardStatistics() && copy.store.horizon == last)
+    }
+
+    @Test(arguments: [nil, Ablation.erasedMark]) func anErasedCopyStaysErased(without rule: Ablation?) throws {
+        let replicas = Replicas(hasDisks: true, ablations: ablations(rule))
+        write(1, 1, to: replicas)
+        replicas.n2.node.drop(1)
+        replicas.n2.node.eraseCopy(1)
+        #expect(try load(1, of: replicas).copies.isEmpty == (rule == nil))
+        #expect(!replicas.n2.node.advanceCheckpoint())
+    }
+
+    @Test(arguments: [nil, Ablation.mixedMark])
+    func aReplicaThatReturnsIsMixedUntilItIsCompleteAndFlushed(without rule: Ablation?) throws {
+        let replicas = Replicas(hasDisks: true, ablations: ablations(rule))
+        let (n1, n2, n3) = (replicas.n1, replicas.n2, replicas.n3)
+        for key: UInt8 in 1...3 { write(key, 1, to: replicas) }
+        let mixed = CopyPosition(version: n3.last, isMixed: true)
+        n3.node.drop(1)
+        replicas.publish([n1, n2])
+        write(1, nil, to: replicas)
+        replicas.publish([n1, n2], joining: [n3])
+        write(2, 2, to: replicas)
+        #expect(try n3.position == mixed && (load(2, of: replicas).positions[1] == mixed) == (rule == nil))
+
+        n3.node.copy(1, joined: replicas.view, from: "n2")
+        for _ in 0..<4 { replicas.settle() }
+        #expect(n3.position == mixed && n3.record([1])?.value == nil)
+        let found = try load(2, of: replicas)
+        let exact = CopyPosition(version: n1.last)
+        #expect(n3.position == exact && found.positions[1] == exact && found.liveCounts[1] == 2)
+        var recordCount = 0
+        let recovery = try Recovery(disk: replicas.disks[2], identity: nil)
+        while recovery.loadNext({ if case .record = $0 { recordCount += 1 } }) {}
+        #expect(recordCount == 5 && !n3.node.advanceCheckpoint(), "it writes only what has changed")
+    }
+
+    @Test func aDamagedDiskHasMixedCopiesOfAllShards() throws {
+        let replicas = Replicas(hasDisks: true)
+        write(1, 1, to: replicas)
+        try replicas.n1.node.log?.records.close()
+        let disk = replicas.disks[0]
+        #expect(try load(disk).wasClosed)
+        disk.flipBit(8 * 4140, of: try #require(disk.names().first { $0.hasPrefix("log") }))
+        let found = try load(disk, shardCount: 2)
+        #expect(
+            !found.wasClosed && found.positions == [1: CopyPosition(isMixed: true), 2: CopyPosition(isMixed: true)]
+        )
+    }
+
+    @Test func aRenewalRevivesAValueWhoseDeadlineHasPassed() throws {
+        let disk = SimulatedDisk(seed: 1)
+        let log = try disk.startLog()
+        let (old, new) = (Version(view: 1, count: 1), Version(view: 1, count: 2))
+        try [UInt8]([1]).withUnsafeBytes { key in
+            let checkpoint = try log.beginCheckpoint(bytes: 100)
+            let (sweep, renewal) = (
+                checkpoint.makeAppender(), LogRenewal(key: key, previous: old, version: new, deadline: 1 << 42)
+            )
+            sweep.append(LogRecord(key: key, value: key, version: old, deadline: 1, kind: .live))
+            sweep.append(.isAt(old), of: 1)
+            log.makeAppender().append(together: [LogEntry.renewal(renewal)])
+            try checkpoint.finish()
+        }
+        let copy = try #require(load(disk).copies[1])
+        var values: [ShardValue] = []
+        _ = copy.store.scan(from: .start, maxBytes: .max, budget: .max) { record in
+            values.append(ShardValue(record, now: WallTime(milliseconds: 1 << 42 - 7)))
+            return true
+        }
+        #expect(values == [ShardValue(key: [1], value: [1], ttlMillisecondsRemaining: 7, version: new)])
+        #expect(copy.position == CopyPosition(version: new))
+    }
+}
+
+extension Server {
+    fileprivate var position: CopyPosition { node.withStream(1) { $0.position } }
+}
