@@ -4453,7 +4453,7 @@ const ProtobufCMessageDescriptor kv__raise_versions_response__descriptor =
   (ProtobufCMessageInit) kv__raise_versions_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_descriptors[5] =
 {
   {
     "shard",
@@ -4503,17 +4503,30 @@ static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "snapshot",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetShardContentsRequest, snapshot),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_shard_contents_request__field_indices_by_name[] = {
   3,   /* field[3] = copy */
   2,   /* field[2] = max_page_bytes */
   1,   /* field[1] = page_token */
   0,   /* field[0] = shard */
+  4,   /* field[4] = snapshot */
 };
 static const ProtobufCIntRange kv__get_shard_contents_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor =
 {
@@ -4523,7 +4536,7 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor =
   "Kv__GetShardContentsRequest",
   "kv",
   sizeof(Kv__GetShardContentsRequest),
-  4,
+  5,
   kv__get_shard_contents_request__field_descriptors,
   kv__get_shard_contents_request__field_indices_by_name,
   1,  kv__get_shard_contents_request__number_ranges,

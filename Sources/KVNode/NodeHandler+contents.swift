@@ -52,6 +52,10 @@ extension NodeHandler {
             return nil
         }
         guard let store else { throw node.directory.notReady(shard) }
+        if request.snapshot, request.copy == nil {
+            try answerFromSnapshot(request, frame, generation: generation, now: now, output)
+            return nil
+        }
         let cursor = try cursor(request.pageToken, of: shard, generation: generation)
         if request.copy?.part == .digests || request.copy?.part == .calls {
             answerWithoutRecords(request, frame, cursor: cursor, generation: generation, now: now, output)
@@ -91,6 +95,49 @@ extension NodeHandler {
         // A witnessed Set may be done, and a scan must show all that was done before it began.
         return PageToken(request.pageToken) != nil
             || !table.gate(request.shard).pointee.hasWitnessed.load(ordering: .acquiring)
+    }
+
+    /// A page of a snapshot. Its token has the snapshot's id, and the number of pages so far. It is good once, because
+    /// the snapshot forgets what it has handed out.
+    private func answerFromSnapshot(
+        _ request: GetShardContentsRequest,
+        _ frame: RequestFrame,
+        generation: UInt64,
+        now: MonotonicTime,
+        _ output: OutputBuffer
+    ) throws(RPCError) {
+        let token = try token(request.pageToken)
+        let maxBytes = min(request.maxPageBytes == 0 ? .max : request.maxPageBytes, limits.maxPayloadBytes / 2)
+        var response = GetShardContentsResponse()
+        let version = try withStream(request.shard) { stream -> Result<Version, RPCError> in
+            guard stream.generation == generation else { return .failure(stale(request.shard)) }
+            if token == nil, !stream.settings.hasRoomForSnapshots { return .failure(Overload.error) }
+            let found = token == nil ? stream.beginSnapshot(now: now) : stream.snapshots.first { $0.id == token?.store }
+            guard let snapshot = found else { return .failure(stale(request.shard)) }
+            var next: PageToken {
+                let cursor = ScanCursor(stripe: 0, position: snapshot.pageCount)
+                return PageToken(incarnation: node.process, store: snapshot.id, cursor: cursor)
+            }
+            guard token == nil || request.pageToken == next.bytes else { return .failure(stale(request.shard)) }
+            response.values = snapshot.nextPage(maxBytes: maxBytes, now: now)
+            if snapshot.isComplete {
+                stream.snapshots.removeAll { $0 === snapshot }
+            } else {
+                response.nextPageToken = next.bytes
+            }
+            return snapshot.hasOverflowed ? .failure(overflowed(request.shard)) : .success(snapshot.version)
+        }.get()
+        let start = output.count
+        frames.response(frame.requestID, response, to: output)
+        holdPage(frame, from: start, in: output, of: request.shard, generation, until: version, now: now)
+    }
+
+    private func overflowed(_ shard: Int) -> RPCError {
+        RPCError(
+            .failedPrecondition,
+            "writes change shard \(shard) faster than its snapshot is read: begin again, over a faster link",
+            reason: .stalePage
+        )
     }
 
     /// The digests, or a part of the call table. The cursor of a part has its index and the number of parts.
@@ -158,12 +205,18 @@ extension NodeHandler {
 
     /// Where a page begins.
     private func cursor(_ pageToken: [UInt8], of shard: Int, generation: UInt64) throws(RPCError) -> ScanCursor {
-        if pageToken.isEmpty { return .start }
-        guard let token = PageToken(pageToken) else {
-            throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page")
-        }
+        guard let token = try token(pageToken) else { return .start }
         guard token.incarnation == node.process && token.store == generation else { throw stale(shard) }
         return token.cursor
+    }
+
+    /// Nil = the first page.
+    private func token(_ bytes: [UInt8]) throws(RPCError) -> PageToken? {
+        if bytes.isEmpty { return nil }
+        guard let token = PageToken(bytes) else {
+            throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page")
+        }
+        return token
     }
 
     func stale(_ shard: Int) -> RPCError {

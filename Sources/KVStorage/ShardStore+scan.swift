@@ -30,6 +30,11 @@ extension ShardStore {
         }
         return nil
     }
+
+    /// Whether a scan that has come to `cursor` is past the place of the key with this hash.
+    package func isScanned(_ hash: UInt64, at cursor: ScanCursor) -> Bool {
+        (UInt32(truncatingIfNeeded: hash) & UInt32(stripeCount - 1), hash) < (cursor.stripe, cursor.position)
+    }
 }
 
 /// The page of a scan that is being filled. Records are visited in the order of their hashes.

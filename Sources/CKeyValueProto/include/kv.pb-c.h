@@ -779,10 +779,15 @@ struct  Kv__GetShardContentsRequest
    * Only servers of the cluster may send it.
    */
   Kv__ShardCopy *copy;
+  /*
+   * The pages show the shard as it was at the first one, so they hold whole transactions. Set it for every page. Each
+   * token is good once, and for a minute. A page has at most 1 MiB, or one record, also if max_page_bytes is 0.
+   */
+  protobuf_c_boolean snapshot;
 };
 #define KV__GET_SHARD_CONTENTS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_shard_contents_request__descriptor) \
-    , 0, {0,NULL}, 0, NULL }
+    , 0, {0,NULL}, 0, NULL, 0 }
 
 
 /*

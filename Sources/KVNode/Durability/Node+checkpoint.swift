@@ -187,8 +187,15 @@ enum NodeNote {
     }
 }
 
+extension RecordLog {
+    /// Notes how keys belong to shards, so that a reader knows the keys of an erased shard.
+    package func note(_ routing: KeyRouting) {
+        setNote(NodeNote.routing, to: NodeNote.bytes([UInt64(routing.shardCount), routing.hashTags ? 1 : 0]))
+    }
+}
+
 extension Recovery {
-    /// How the directory's keys belong to its shards; nil = it is a backup. Everything must have been loaded.
+    /// How the directory's keys belong to its shards; nil = it does not say. Everything must have been loaded.
     package var routing: KeyRouting? {
         let numbers = NodeNote.numbers(notes[NodeNote.routing] ?? [])
         guard numbers.count == 2, numbers[0] > 0 else { return nil }

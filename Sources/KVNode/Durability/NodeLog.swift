@@ -66,7 +66,7 @@ final class NodeLog: Sendable {
         self.records = records
         self.asideFolder = asideFolder
         appenders = (0..<min(routing.shardCount, Self.maxAppenders)).map { _ in records.makeAppender() }
-        records.setNote(NodeNote.routing, to: NodeNote.bytes([UInt64(routing.shardCount), routing.hashTags ? 1 : 0]))
+        records.note(routing)
         completeAt = Atomic(now)
     }
 

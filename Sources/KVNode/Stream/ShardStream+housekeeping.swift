@@ -32,6 +32,7 @@ extension ShardStream {
     mutating func runHousekeeping(_ context: StreamContext) {
         housekeeping.commits = (commit, housekeeping.commits.newer)
         tail.trim()
+        snapshots.removeAll { context.now > $0.readAt + ShardSnapshot.idleMilliseconds }
         guard role.isPrimary else { return }
         if let sample = housekeeping.calls {
             // Forgetting is safe at any time. It only leaves the callers of older calls in doubt.

@@ -24,6 +24,9 @@ final class StreamSettings: Sendable {
     let maxCallBytes: Int
     let callBytes = Atomic(0)
     let cluster: NodeSettings
+    /// What the snapshots of all shards have saved, and how many there have been.
+    let snapshotBytes = Atomic(0)
+    let snapshotCount = Atomic<UInt64>(0)
     /// Follows the wall clock at each tick.
     let clockOffset = ClockOffset()
     let interests: Interests
@@ -57,6 +60,9 @@ final class StreamSettings: Sendable {
     func shard(of key: UnsafeRawBufferPointer) -> Int { routing.shard(of: key) }
 
     var hasRoomForCalls: Bool { callBytes.load(ordering: .relaxed) < maxCallBytes }
+
+    /// Snapshots may take as much as call tables, and one largest record.
+    var hasRoomForSnapshots: Bool { snapshotBytes.load(ordering: .relaxed) < maxCallBytes + maxEntryBytes }
 
     /// The wall clock at a moment of the monotonic one.
     func wall(at now: MonotonicTime) -> WallTime { clockOffset.wall(at: now) }
@@ -111,6 +117,7 @@ struct ShardStream: ~Copyable {
     /// What `StreamSettings.callBytes` has of `calls`.
     private var countedCallBytes = 0
     var witnessed = WitnessedSets()
+    var snapshots: [ShardSnapshot] = []
     /// The mark of the kept copy with which the replica began; nil = it began empty.
     var mark: CopyMark?
     /// A joining replica has copied all records and calls.
@@ -224,6 +231,7 @@ struct ShardStream: ~Copyable {
     private mutating func begin(in view: UInt64) {
         calls = CallTable(seed: settings.seed)
         witnessed = WitnessedSets()
+        snapshots = []
         opening = .none
         last = Version(view: view, count: 0)
         phase = .exact
@@ -399,6 +407,7 @@ extension ShardStream {
         let place = place ?? KeyPlace(record.key, settings.pool)
         let stripe = store.stripe(place.hash)
         stripe.lock()
+        if !snapshots.isEmpty { saveForSnapshots(record.key, hash: place.hash, in: stripe, now: context.now) }
         let outcome = stripe.merge(
             key: record.key,
             hash: place.hash,
@@ -412,7 +421,9 @@ extension ShardStream {
         )
         stripe.unlock()
         switch outcome {
-        case .outOfMemory: return false
+        case .outOfMemory:
+            for snapshot in snapshots { snapshot.didNotReplace(record.key, hash: place.hash) }
+            return false
         case .superseded: return true
         case .stored, .unchanged:
             settings.interests.note(record, version, hash: place.hash, shard: shard)

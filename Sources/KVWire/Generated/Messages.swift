@@ -1337,17 +1337,22 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
     package var maxPageBytes: Int
     /// Only servers of the cluster may send it.
     package var copy: ShardCopy?
+    /// The pages show the shard as it was at the first one, so they hold whole transactions. Set it for every page. Each
+    /// token is good once, and for a minute. A page has at most 1 MiB, or one record, also if max_page_bytes is 0.
+    package var snapshot: Bool
 
     package init(
         shard: Int = 0,
         pageToken: [UInt8] = [],
         maxPageBytes: Int = 0,
-        copy: ShardCopy? = nil
+        copy: ShardCopy? = nil,
+        snapshot: Bool = false
     ) {
         self.shard = shard
         self.pageToken = pageToken
         self.maxPageBytes = maxPageBytes
         self.copy = copy
+        self.snapshot = snapshot
     }
 
     package init(_ message: Kv__GetShardContentsRequest) {
@@ -1355,10 +1360,11 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
         self.pageToken = [UInt8](message.page_token.view)
         self.maxPageBytes = Int(clamping: message.max_page_bytes)
         self.copy = message.copy == nil ? nil : ShardCopy(message.copy!.pointee)
+        self.snapshot = message.snapshot != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 33
+        var count = 36
         count += self.pageToken.count
         count += self.copy?.maxEncodedBytes ?? 0
         return count
@@ -1380,6 +1386,7 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
         message.page_token = self.pageToken.viewed
         message.max_page_bytes = UInt32(clamping: self.maxPageBytes)
         message.copy = self.copy?.stored(in: &arena)
+        message.snapshot = self.snapshot ? 1 : 0
         return message
     }
 }

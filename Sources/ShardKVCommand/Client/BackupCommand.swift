@@ -1,6 +1,7 @@
 import ArgumentParser
 import KVCore
 import KVDiskLog
+import KVNode
 import KVSharding
 import KVEventLoop
 import KVWire
@@ -11,9 +12,9 @@ struct BackupCommand: AsyncParsableCommand {
         commandName: "backup",
         abstract: "Copy all values of a running cluster into a directory.",
         discussion: """
-            Reads each shard from one of its members while the cluster runs. The backup has every write that returned \
-            before it began, and may miss later ones. The directory must be new or empty. shardkv log check verifies a \
-            backup.
+            Reads each shard from one of its members while the cluster runs. The backup has each shard as it was at one \
+            moment, so it holds whole transactions, and every write that returned before it began. The directory must \
+            be new or empty. shardkv log check verifies a backup.
 
             It adapts to the link, and waits through pauses and failovers. After an interruption, run it again: it \
             replaces an unfinished backup of the same cluster.
@@ -39,7 +40,7 @@ struct BackupCommand: AsyncParsableCommand {
                     let reader = try await ShardReader(client, options)
                     return (reader.map, try await clusterName(reader))
                 }
-                let backup = try BackupWriter(directory, cluster: cluster)
+                let backup = try BackupWriter(directory, cluster: cluster, routing: map.routing)
                 var count = 0
                 for shard in map.shards where !map.members(of: shard).isEmpty {
                     do throws(CommandFailure) { count += try await copy(shard, client, backup, transfer) } catch {
@@ -54,7 +55,7 @@ struct BackupCommand: AsyncParsableCommand {
         print("\(count) records in \(directory)")
     }
 
-    /// Shards move, and nodes end. Then the shard is read again from its start.
+    /// Shards move, and nodes end. Then a new snapshot of the shard replaces what was read.
     /// - Returns: the number of its records.
     private func copy(
         _ shard: Int,
@@ -66,9 +67,11 @@ struct BackupCommand: AsyncParsableCommand {
         return try await transfer.persist { factor throws(CommandFailure) in
             var options = options
             options.timeout = options.readTimeout * factor
-            var count = 0
+            var (count, hasBegun) = (0, false)
             do throws(CommandFailure) {
-                try await ShardReader(client, options).read(shard) { records throws(CommandFailure) in
+                let reader = try await ShardReader(client, options)
+                try await reader.read(shard, asSnapshot: true) { records throws(CommandFailure) in
+                    hasBegun = true
                     try backup.append(records)
                     count += records.count
                     // To read the same records again is no progress.
@@ -78,9 +81,9 @@ struct BackupCommand: AsyncParsableCommand {
                 }
                 return count
             } catch {
-                guard count > 0, !backup.hasFailed else { throw error }
-                // The node has begun to answer, so it has lost the shard or its place in it.
-                backup.hasDistinctKeys = false
+                guard hasBegun, !backup.hasFailed else { throw error }
+                // The node has begun to answer, so it has lost the shard or its snapshot.
+                backup.erase(shard)
                 var failure = error
                 failure.isTransient = true
                 throw failure
@@ -106,10 +109,9 @@ private final class BackupWriter {
     private let disk: FileDisk
     private let log: RecordLog
     private let appender: LogAppender
-    var hasDistinctKeys = true
     private(set) var hasFailed = false
 
-    init(_ directory: String, cluster: String) throws(CommandFailure) {
+    init(_ directory: String, cluster: String, routing: KeyRouting) throws(CommandFailure) {
         do {
             disk = try FileDisk(path: directory, creates: true)
             var configuration = RecordLog.Configuration()
@@ -119,6 +121,7 @@ private final class BackupWriter {
             let recovery = try Recovery(disk: disk, identity: identity, configuration: configuration)
             while recovery.loadNext({ _ in }) {}
             log = try recovery.start(now: 0)
+            log.note(routing)
             appender = log.makeAppender()
         } catch { throw CommandFailure("can't write a backup to \(directory): \(error)") }
     }
@@ -153,6 +156,9 @@ private final class BackupWriter {
         if log.backlog(now: 0).bytes >= Self.flushBytes { try flush() }
     }
 
+    /// The records of the shard so far do not count.
+    func erase(_ shard: Int) { appender.append(.isErased, of: shard) }
+
     private func flush() throws(CommandFailure) {
         if !log.flush(now: 0) || log.state != .healthy {
             hasFailed = true
@@ -161,7 +167,7 @@ private final class BackupWriter {
     }
 
     func finish() throws(CommandFailure) {
-        if hasDistinctKeys { log.setNote(RecordArchive.distinctKeysNote, to: [1]) }
+        log.setNote(RecordArchive.distinctKeysNote, to: [1])
         try flush()
         do { try log.close() } catch { throw CommandFailure("the backup is not complete: \(error)") }
         log.giveBackRoom()

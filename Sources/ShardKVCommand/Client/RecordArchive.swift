@@ -40,7 +40,7 @@ struct RecordArchive: Sendable {
         }
     }
 
-    /// A backup has a note of this name if no key has two records in it.
+    /// A backup has a note of this name once it is finished: no key has two records that count.
     static let distinctKeysNote = "distinct keys"
 
     private let disks: [(path: String, disk: FileDisk)]

@@ -4,7 +4,7 @@ import KVWire
 import ShardKV
 
 /// Reads whole shards, page by page. A page is a read: only a member with a lease answers, so it has every write
-/// that returned before. What is written meanwhile may or may not be seen.
+/// that returned before. What is written meanwhile may or may not be seen, unless it reads a snapshot.
 struct ShardReader {
     let client: ShardKVClient
     let map: ShardMap
@@ -19,20 +19,23 @@ struct ShardReader {
     }
 
     /// Hands over the live records of a shard; they come from one of its nodes.
-    func read(_ shard: Int, _ take: ([ShardValue]) throws(CommandFailure) -> Void) async throws(CommandFailure) {
+    /// - Parameter asSnapshot: as they were at the first page.
+    func read(_ shard: Int, asSnapshot: Bool = false, _ take: ([ShardValue]) throws(CommandFailure) -> Void)
+        async throws(CommandFailure)
+    {
         guard map.shards.contains(shard) else {
             throw CommandFailure("INVALID_ARGUMENT: there is no shard \(shard); the map has 1…\(map.numShards)")
         }
         var window = TransferWindow(mostBytes: Self.maxPageBytes)
         var request = GetShardContentsRequest(shard: shard, maxPageBytes: window.bytes)
+        request.snapshot = asSnapshot
         var source = options.node
         repeat {
             let began = ContinuousClock.now
             let page = try await page(request) { source.map { [$0] } ?? nodes(of: shard) }
             window.note(window.bytes, took: began.duration(to: .now))
             try take(page.response.values)
-            request = GetShardContentsRequest(shard: shard, maxPageBytes: window.bytes)
-            request.pageToken = page.response.nextPageToken
+            (request.pageToken, request.maxPageBytes) = (page.response.nextPageToken, window.bytes)
             // A token is good only at the node that gave it.
             source = page.node
         } while !request.pageToken.isEmpty
