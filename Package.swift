@@ -112,8 +112,9 @@ let package = Package(
 
         // Tests
         .support("PlannerModel", ["KVSharding"]),
-        .support("ConformanceVectors"),
-        .support("ChildProcess"),
+        .support("ConformanceVectors", ["TestCluster"]),
+        // Starts the servers, etcd and network namespaces of all tests and tools.
+        .support("TestCluster"),
         // What is done to a cluster and seen of it, and a checker of that: no product, for tests only.
         .support("KVHistory", ["KVCore", "KVWire", "KVSharding"]),
         // Requests as only faulty and hostile senders make them.
@@ -121,25 +122,26 @@ let package = Package(
         .tool(
             "Fuzz",
             [
-                "ChildProcess", "COpenSSL", "Fuzzing", "KVRegistry", "KVSecurity", "KVSharding", "KVWire",
-                "TestCertificates", .argumentParser,
+                "COpenSSL", "Fuzzing", "KVRegistry", "KVSecurity", "KVSharding", "KVWire",
+                "TestCluster", .argumentParser,
             ]
         ),
         // What the repository says, not what it does.
-        .unitTests("TextTests"),
+        .unitTests("TextTests", ["TestCluster"]),
         .unitTests("KVHistoryTests", ["KVCore", "KVHistory", "KVSharding"]),
-        .unitTests("KVWireTests", ["CKeyValueProto", "ConformanceVectors", "KVCore", "KVWire"]),
-        .unitTests("KVShardingTests", ["ConformanceVectors", "KVCore", "KVSharding", "PlannerModel"]),
-        // Certificates for tests, by the script that users have.
-        .support("TestCertificates", ["ChildProcess"]),
-        .unitTests("KVSecurityTests", ["COpenSSL", "KVSecurity", "TestCertificates"]),
+        .unitTests("KVWireTests", ["CKeyValueProto", "ConformanceVectors", "KVCore", "KVWire", "TestCluster"]),
+        .unitTests("KVShardingTests", ["ConformanceVectors", "KVCore", "KVSharding", "PlannerModel", "TestCluster"]),
+        .unitTests("KVSecurityTests", ["COpenSSL", "KVSecurity", "TestCluster"]),
         .unitTests("KVStorageTests", ["KVCore", "KVStorage"]),
         // A process that writes to a registry until it is killed.
         .program("RegistryWorker", ["KVRegistry"], path: "Tests/Support/RegistryWorker"),
-        .processTests("KVRegistryTests", ["ChildProcess", "KVCore", "KVRegistry", .nioCore]),
+        .processTests("KVRegistryTests", ["KVCore", "KVRegistry", "TestCluster", .nioCore]),
         // A disk in memory that loses, tears and refuses writes.
         .support("SimulatedDisk", ["KVDiskLog", "KVSharding"]),
-        .unitTests("KVDiskLogTests", ["CLinux", "KVCore", "KVHistory", "KVDiskLog", "KVSharding", "SimulatedDisk"]),
+        .unitTests(
+            "KVDiskLogTests",
+            ["CLinux", "KVCore", "KVHistory", "KVDiskLog", "KVSharding", "SimulatedDisk", "TestCluster"]
+        ),
         .unitTests(
             "KVNodeTests",
             [
@@ -161,7 +163,7 @@ let package = Package(
         .tool(
             "Chaos",
             [
-                "ChildProcess", "KVHistory", "KVRegistry", "KVSharding", "KVWire", "ShardKV", "TestCertificates",
+                "KVHistory", "KVRegistry", "KVSharding", "KVWire", "ShardKV", "TestCluster",
                 .argumentParser, .nioCore, .nioPosix,
             ]
         ),
@@ -173,14 +175,14 @@ let package = Package(
         .unitTests(
             "NetworkTests",
             [
-                "KVCore", "KVWire", "KVSecurity", "KVEventLoop", "KVConnections", "TestCertificates", .nioCore,
+                "KVCore", "KVWire", "KVSecurity", "KVEventLoop", "KVConnections", "TestCluster", .nioCore,
                 .nioPosix, .logging,
             ]
         ),
         .unitTests(
             "KVGRPCTests",
             [
-                "CNghttp2", "KVCore", "KVGRPC", "KVSecurity", "KVSharding", "KVEventLoop", "KVWire", "TestCertificates",
+                "CNghttp2", "KVCore", "KVGRPC", "KVSecurity", "KVSharding", "KVEventLoop", "KVWire", "TestCluster",
                 .logging,
             ]
         ),
@@ -188,15 +190,15 @@ let package = Package(
             "ShardKVCommandTests",
             [
                 "KVCore", "KVDiskLog", "KVNode", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVServer",
-                .argumentParser,
+                "TestCluster", .argumentParser,
             ]
         ),
-        .unitTests("FakeClusterTests", ["KVCore", "KVWire", "FakeCluster", "ShardKVCommand"]),
+        .unitTests("FakeClusterTests", ["KVCore", "KVWire", "FakeCluster", "ShardKVCommand", "TestCluster"]),
         .processTests(
             "IntegrationTests",
             [
-                "ChildProcess", "KVCore", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVTesting",
-                "TestCertificates",
+                "KVCore", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVTesting",
+                "TestCluster",
             ]
         ),
         .unitTests(

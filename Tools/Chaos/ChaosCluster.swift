@@ -1,23 +1,19 @@
-internal import ChildProcess
 internal import Foundation
 internal import KVHistory
 internal import KVRegistry
 internal import KVSharding
 internal import NIOCore
 internal import Synchronization
+internal import TestCluster
 
 /// The target of the faults: the processes of a run, the proxies between them, and their shard map.
 final class ChaosCluster: Sendable {
     let scenario: Scenario
     let losses: LossWatch
-    let mapPath: String
     let addresses: [String: NodeAddress]
-    let etcd: EtcdProcess?
-    private let published = Mutex(1)
     let skipsFlushes: Bool
-    private let binary: String
-    private let registry: String
-    private let statusLog: URL
+    private let cluster: Cluster
+    private let published = Mutex(1)
     private let proxies: [String: Proxy]
     private let servers: [String: ServerProcess]
     private let recorder: Recorder
@@ -30,28 +26,31 @@ final class ChaosCluster: Sendable {
         on group: any EventLoopGroup
     ) async throws {
         self.scenario = scenario
-        binary = setup.binary
         skipsFlushes = setup.skipsFlushes
         self.recorder = recorder
-        try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
         var proxies: [String: Proxy] = [:]
         for node in scenario.nodes { proxies[node] = try await Proxy(on: group) }
         self.proxies = proxies
         addresses = proxies.mapValues { NodeAddress(host: "127.0.0.1", port: $0.port) }
-        let mode = scenario.mode
-        etcd = mode.hasEtcd ? try await EtcdProcess(binary: setup.etcdBinary, directory: directory) : nil
-        let registry = etcd?.location ?? directory.appendingPathComponent("registry").path
-        self.registry = registry
+        // The proxies tell callers apart by their first message, so there is no TLS.
+        var options = Cluster.Options.minimal(nodes: scenario.nodes.count, shards: [])
+        options.registry = scenario.mode.hasEtcd ? .etcd(members: 1) : .directory
+        options.hasDisks = scenario.mode.hasDisks
+        options.proxy = { [proxies] node, _ in proxies[node]! }
+        options.serverOptions = ["--threads", "\(scenario.threads)"] + setup.serverOptions
+        options.binary = setup.binary
+        options.directory = directory
+        let cluster = try Cluster(options)
+        self.cluster = cluster
         servers = try Dictionary(
-            uniqueKeysWithValues: proxies.map {
-                ($0, try ServerProcess(node: $0, setup, scenario, registry: registry, proxy: $1, directory: directory))
-            }
+            uniqueKeysWithValues: proxies.map { ($0, try ServerProcess(node: $0, of: cluster, setup, proxy: $1)) }
         )
-        statusLog = directory.appendingPathComponent("status.txt")
-        mapPath = directory.appendingPathComponent("map.json").path
-        losses = LossWatch(try openRegistry(registry), recorder, hasDisks: mode.hasDisks)
+        losses = LossWatch(try openRegistry(cluster.registry!), recorder, hasDisks: options.hasDisks)
         try publish(1)
     }
+
+    var mapPath: String { cluster.mapPath }
+    var etcd: Etcd? { cluster.etcd }
 
     /// Nodes whose process ended by itself.
     var died: [String] { servers.values.filter(\.hasDied).map(\.node).sorted() }
@@ -115,23 +114,23 @@ final class ChaosCluster: Sendable {
     func obstacle(after seconds: Int) async throws -> String? {
         guard skipsFlushes else { return try await status(after: seconds) }
         // A power cut empties disks that never flush, and the shards then wait for an operator.
-        let recover = [binary, "recover", "--without-disks", "--yes", "--shardmap", mapPath, "--registry", registry]
+        let recover = ["recover", "--without-disks", "--yes"] + cluster.registryOptions
         for _ in 0..<seconds {
             if try await status(after: 1) == nil { return nil }
-            await (try Child(recover, log: statusLog)).wait(seconds: 60)
+            try await cluster.command(recover, isLogged: true).wait()
         }
         return try await status(after: 1)
     }
 
     private func status(after seconds: Int) async throws -> String? {
-        let status = try Child([binary, "status", "--shardmap", mapPath, "--wait-ready", "\(seconds)"], log: statusLog)
-        await status.wait(seconds: seconds + 60)
-        return status.hasSucceeded ? nil : status.output
+        let status = try await cluster.command(["status", "--wait-ready", "\(seconds)"], isLogged: true)
+            .finish(within: seconds + 60)
+        return status.exitCode == 0 ? nil : status.text
     }
 
     func close() async {
         await end(scenario.nodes)
-        await etcd?.kill()
+        await etcd?.stop()
         for proxy in proxies.values { proxy.close() }
     }
 }

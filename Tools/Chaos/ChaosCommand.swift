@@ -1,10 +1,10 @@
 internal import ArgumentParser
-internal import ChildProcess
 internal import Dispatch
 internal import Foundation
 internal import KVHistory
 internal import NIOPosix
 internal import Synchronization
+internal import TestCluster
 
 @main
 struct ChaosCommand: AsyncParsableCommand {
@@ -33,9 +33,6 @@ struct ChaosCommand: AsyncParsableCommand {
 
     @Flag(help: "The registry is a real etcd, which has faults too.")
     var etcd = false
-
-    @Option(help: "The etcd to start.")
-    var etcdBinary = Setup.repository.appending(path: ".build/tools/usr/bin/etcd").path
 
     @Flag(help: "The servers write durably to disks, which fill up and lose their power.")
     var disks = false
@@ -141,8 +138,7 @@ struct ChaosCommand: AsyncParsableCommand {
         let durability = disks ? ["--durability", notDurable ? "logged" : "durable"] : []
         return Setup(
             binary: binary,
-            etcdBinary: etcdBinary,
-            library: try await Machine.buildLibrary(in: directory),
+            library: try await Binary.library(from: Repository.file("Tools/ChaosPreload/machine.c"), in: directory),
             serverOptions: durability + unsafeOff.flatMap { ["--unsafe-off", $0] },
             skipsFlushes: noFlush,
             proxyLoops: MultiThreadedEventLoopGroup(numberOfThreads: 4 * min(jobs, histories))

@@ -3,6 +3,7 @@ internal import KVHistory
 internal import KVSharding
 internal import NIOPosix
 internal import ShardKV
+internal import TestCluster
 
 /// One history on real processes, from the first start to the check.
 struct ChaosRun {

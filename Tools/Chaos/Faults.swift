@@ -1,5 +1,6 @@
 internal import Foundation
 internal import NIOCore
+internal import TestCluster
 
 /// Performs the events of a schedule: those of one lane in their order, and all lanes at the same time.
 struct Faults {
@@ -89,10 +90,10 @@ struct Faults {
             try await pause(milliseconds)
             cluster.etcd?.signal(SIGCONT)
         case .killEtcd(let downMilliseconds):
-            await cluster.etcd?.kill()
+            await cluster.etcd?.stop()
             try await pause(downMilliseconds)
             try await cluster.etcd?.start()
-        case .compactEtcd: return try await cluster.etcd?.compact() == true
+        case .compactEtcd: return await cluster.etcd?.compact() == true
         }
         return true
     }

@@ -1,7 +1,7 @@
-internal import ChildProcess
 internal import Dispatch
 internal import Foundation
 internal import Synchronization
+internal import TestCluster
 
 /// Ctrl-C leaves nothing behind: no process, no directory.
 enum Interrupts {

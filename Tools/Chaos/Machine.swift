@@ -1,7 +1,7 @@
-internal import ChildProcess
 internal import Foundation
 internal import KVHistory
 internal import KVSharding
+internal import TestCluster
 
 /// The wall clock and the disk of a node. Tools/ChaosPreload/machine.c is the part in the server, and explains the
 /// files.
@@ -16,28 +16,16 @@ struct Machine {
     private static let pageBytes = 4096
     private static let sectorBytes = 512
 
-    let data: URL
+    private let data: URL
     let environment: [String: String]
     private let journal: URL
     private let settings: URL
-
-    static func buildLibrary(in directory: URL) async throws -> URL {
-        let library = directory.appending(path: "machine.so")
-        let source = Setup.repository.appending(path: "Tools/ChaosPreload/machine.c")
-        let compiler = try Child(
-            ["cc", "-shared", "-fPIC", "-O1", "-Wall", "-Wextra", "-Werror", "-o", library.path, source.path],
-            log: directory.appending(path: "cc.log")
-        )
-        await compiler.wait(seconds: 300)
-        guard compiler.hasSucceeded else { throw ChaosError("can't compile \(source.path): \(compiler.output)") }
-        return library
-    }
 
     init(directory: URL, _ setup: Setup) throws {
         data = directory.appending(path: "data")
         journal = directory.appending(path: "journal")
         settings = directory.appending(path: "settings")
-        environment = ["LD_PRELOAD": setup.library.path, "CHAOS_MACHINE": directory.path]
+        environment = ["LD_PRELOAD": setup.library, "CHAOS_MACHINE": directory.path]
             .merging(setup.skipsFlushes ? ["CHAOS_NO_FLUSH": "1"] : [:]) { $1 }
         try FileManager.default.createDirectory(at: journal, withIntermediateDirectories: true)
         try Data(count: 8 * Setting.allCases.count).write(to: settings)

@@ -1,13 +1,14 @@
 internal import KVWire
 internal import NIOCore
 internal import NIOPosix
+internal import TestCluster
 
 /// The address of a node for everybody else: a port that leads to wherever its process listens. It can be cut and
 /// slowed down for some of those who connect, and for each direction. A connection that is made while its way is cut
 /// waits, as one does that gets no answer.
 ///
 /// All of its state is touched on its event loop only.
-final class Proxy: @unchecked Sendable {
+final class Proxy: ServerProxy, @unchecked Sendable {
     /// What is done to the connections of some sources.
     struct Trouble {
         var sources: Set<String> = []
@@ -33,7 +34,7 @@ final class Proxy: @unchecked Sendable {
         let loop = group.next()
         self.loop = loop
         state = try await loop.submit { NIOLoopBound(State(), eventLoop: loop) }.get()
-        port = try await Loopback.freePort()
+        port = try freePorts(1)[0]
         try await listen()
     }
 

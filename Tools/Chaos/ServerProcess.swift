@@ -1,11 +1,11 @@
-internal import ChildProcess
 internal import Foundation
 internal import Synchronization
+internal import TestCluster
 
-/// A node as a process, which may be killed and restarted. All its processes share one log.
+/// A node as a process, which may be killed and restarted.
 final class ServerProcess: Sendable {
     private struct State {
-        var child: Child?
+        var child: RunningProcess?
         /// It has started completely, and was not asked to end.
         var isUp = false
         var hasDied = false
@@ -15,24 +15,15 @@ final class ServerProcess: Sendable {
 
     let node: String
     let machine: Machine
-    private let mode: Mode
+    private let cluster: Cluster
     private let proxy: Proxy
-    private let arguments: [String]
-    private let log: URL
     private let state = Mutex(State())
 
-    init(node: String, _ setup: Setup, _ scenario: Scenario, registry: String, proxy: Proxy, directory: URL) throws {
+    init(node: String, of cluster: Cluster, _ setup: Setup, proxy: Proxy) throws {
         self.node = node
-        mode = scenario.mode
+        self.cluster = cluster
         self.proxy = proxy
-        machine = try Machine(directory: directory.appending(path: node), setup)
-        log = directory.appending(path: "\(node).log")
-        arguments =
-            [
-                setup.binary, "server", "--shardmap", directory.appending(path: "map.json").path, "--node", node,
-                "--registry", registry, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0",
-                "--threads", "\(scenario.threads)",
-            ] + (mode.hasDisks ? ["--data-dir", machine.data.path] : []) + setup.serverOptions
+        machine = try Machine(directory: URL(filePath: cluster.dataPath(node)).deletingLastPathComponent(), setup)
     }
 
     /// One of its processes ended though it was not asked to.
@@ -41,11 +32,11 @@ final class ServerProcess: Sendable {
     /// Starts a process and waits until it has registered. The process itself waits while etcd is away.
     func start() async throws {
         // A server does not start on a full disk. Times to live outlive a process by the wall clock.
-        if mode.hasDisks { for setting in Machine.Setting.allCases { try machine.set(setting, to: 0) } }
-        let child = try Child(arguments, environment: machine.environment, log: log)
+        if cluster.options.hasDisks { for setting in Machine.Setting.allCases { try machine.set(setting, to: 0) } }
+        let child = try launch()
         state.withLock { $0.child = child }
         guard try await comesUp(child, by: .now + Self.startTime) else {
-            let reason = child.output.split(separator: "\n").last { $0.lowercased().hasPrefix("error") } ?? ""
+            let reason = child.errors.split(separator: "\n").last { $0.lowercased().hasPrefix("error") } ?? ""
             throw ChaosError("\(node) ended at its start: \(reason)")
         }
         state.withLock { $0.isUp = true }
@@ -62,8 +53,11 @@ final class ServerProcess: Sendable {
 
     /// Starts a second process of the node, which has to give up.
     func startInVain() async throws {
-        let second = try Child(arguments, environment: machine.environment, log: log.appendingPathExtension("second"))
-        if await !second.wait() || second.hasSucceeded { throw ChaosError("a second \(node) was not refused") }
+        let second = try launch()
+        let hasExited = await second.wait()
+        if try await second.finish().exitCode == 0 || !hasExited {
+            throw ChaosError("a second \(node) was not refused")
+        }
     }
 
     /// SIGKILL, also of a process that is stopped; or SIGTERM, which may take as long as the handover.
@@ -87,8 +81,14 @@ final class ServerProcess: Sendable {
         }
     }
 
+    /// Each process chooses its own ports, so that two of one node can run at the same time.
+    private func launch() throws -> RunningProcess {
+        let ports = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]
+        return try cluster.launch(node, options: ports, environment: machine.environment)
+    }
+
     /// From now on the process may end.
-    private func release() -> Child? {
+    private func release() -> RunningProcess? {
         let hasDied = hasDied
         return state.withLock { state in
             state.hasDied = hasDied
@@ -98,15 +98,15 @@ final class ServerProcess: Sendable {
     }
 
     /// A server listens, then registers, and then shows its metrics.
-    private func comesUp(_ child: Child, by deadline: ContinuousClock.Instant) async throws -> Bool {
+    private func comesUp(_ child: RunningProcess, by deadline: ContinuousClock.Instant) async throws -> Bool {
         while child.isRunning {
             if ContinuousClock.now > deadline { throw ChaosError("\(node) does not start") }
-            let output = child.output
+            let output = child.errors
             if let port = Self.port(after: "listening on ", in: output),
                 let admin = Self.port(after: "metrics at http://", in: output)
             {
                 proxy.lead(to: port)
-                if await Loopback.ask("GET /metrics", port: admin) != nil {
+                if await http("GET /metrics", port: admin) != nil {
                     return true
                 }
             }

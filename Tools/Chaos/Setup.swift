@@ -1,4 +1,3 @@
-internal import Foundation
 internal import NIOPosix
 
 /// Where a cluster keeps its views and its records.
@@ -11,12 +10,9 @@ struct Mode: CustomStringConvertible {
 
 /// The programs and options that all histories of a run share.
 struct Setup {
-    static let repository = URL(filePath: #filePath).appending(path: "../../..").standardized
-
     let binary: String
-    let etcdBinary: String
-    /// The library that `Machine.buildLibrary` made.
-    let library: URL
+    /// The path of the library that was compiled from Tools/ChaosPreload/machine.c.
+    let library: String
     let serverOptions: [String]
     /// The library ignores flushes of the log.
     let skipsFlushes: Bool

@@ -1,8 +1,8 @@
-internal import ChildProcess
 internal import Foundation
 internal import Fuzzing
 internal import KVWire
 internal import Synchronization
+internal import TestCluster
 
 /// More visitors than a cluster has room for, beside honest clients whose connections must last. After each minute the
 /// visitors leave, and the servers must give back all that they held for them.
@@ -98,7 +98,7 @@ final class Crowd: Sendable {
         return String(decoding: answer, as: UTF8.self)
     }
 
-    private static func openFiles(of server: Child) -> Int {
+    private static func openFiles(of server: RunningProcess) -> Int {
         (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(server.identifier)/fd").count) ?? 0
     }
 }

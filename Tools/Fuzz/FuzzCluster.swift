@@ -1,4 +1,3 @@
-internal import ChildProcess
 internal import Foundation
 internal import Fuzzing
 internal import KVRegistry
@@ -6,6 +5,7 @@ internal import KVSecurity
 internal import KVSharding
 internal import KVWire
 internal import Synchronization
+internal import TestCluster
 
 /// Three servers with eight shards, two replicas each, and some values of an honest client.
 final class FuzzCluster: Sendable {
@@ -15,7 +15,7 @@ final class FuzzCluster: Sendable {
     private static let warmUpSeconds = 300.0
 
     let ports: [Int]
-    let servers: [Child]
+    let servers: [RunningProcess]
     private let seed: UInt64
     private let directory: URL
     private let heapFiles: [String]
@@ -30,38 +30,31 @@ final class FuzzCluster: Sendable {
         self.seed = seed
         isSanitized = binary.isSanitized
         token = security?.writer
-        directory = FileManager.default.temporaryDirectory.appendingPathComponent("shardkv-fuzz-\(UUID().uuidString)")
-        try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-        ports = try security?.ports.map(\.native) ?? FuzzSocket.freePorts(Self.nodes.count)
-        let map = try ShardMap(
-            numShards: Self.shardCount,
-            nodes: Dictionary(
-                uniqueKeysWithValues: zip(Self.nodes, ports).map { ($0, NodeAddress(host: "127.0.0.1", port: $1)) }
-            ),
-            members: Dictionary(
-                uniqueKeysWithValues: (1...Self.shardCount).map {
-                    ($0, [Self.nodes[$0 % 3], Self.nodes[($0 + 1) % 3]])
-                }
-            )
-        )
-        let mapFile = directory.appendingPathComponent("map.json")
-        try Data(map.json().utf8).write(to: mapFile)
-        let registryPath = directory.appendingPathComponent("registry").path
+        let directory = FileManager.default.temporaryDirectory.appending(path: "shardkv-fuzz-\(UUID().uuidString)")
+        self.directory = directory
+        // `FuzzSecurity` has certificates and tokens of its own, because it replaces them during the run.
+        let shards = (1...Self.shardCount).map { [$0 % 3 + 1, ($0 + 1) % 3 + 1] }
+        var options = Cluster.Options.minimal(nodes: Self.nodes.count, shards: shards)
+        options.registry = .directory
+        options.hasDisks = security != nil
+        options.ports = security?.ports.map(\.native)
+        options.serverOptions = ["--max-memory", "512MiB"]
+        options.binary = binary.path
+        options.directory = directory
+        let cluster = try Cluster(options)
+        ports = cluster.nodes.map(cluster.port)
         // The first server would write the same.
         identity = ClusterIdentity(name: "fuzz \(seed)", shardCount: Self.shardCount, secret: "\(seed)")
-        let registry = try openRegistry(registryPath)
+        let registry = try openRegistry(cluster.registry!)
         _ = try await registry.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
-        let library = try FuzzMemory.buildLibrary(in: directory)
-        heapFiles = Self.nodes.map { [directory] in directory.appendingPathComponent("\($0).heap").path }
-        servers = try Self.nodes.enumerated().map { [directory, heapFiles] number, node in
-            var options = ["--node", node, "--max-memory", "512MiB", "--registry", registryPath]
-            if let security {
-                options += security.options(of: number) + ["--data-dir", directory.appendingPathComponent(node).path]
-            }
-            return try Child(
-                [binary.path, "server", "--shardmap", mapFile.path] + options,
-                environment: ["LD_PRELOAD": library, "FUZZ_HEAP": heapFiles[number]],
-                log: directory.appendingPathComponent("\(node).log")
+        let library = try await Binary.library(from: Repository.file("Tools/FuzzPreload/heap.c"), in: directory)
+        let heapFiles = Self.nodes.map { directory.appending(path: "\($0).heap").path }
+        self.heapFiles = heapFiles
+        servers = try Self.nodes.enumerated().map { number, node in
+            try cluster.launch(
+                node,
+                options: security?.options(of: number) ?? [],
+                environment: ["LD_PRELOAD": library, "FUZZ_HEAP": heapFiles[number]]
             )
         }
         try fill()

@@ -1,8 +1,8 @@
 internal import ArgumentParser
-internal import ChildProcess
 internal import Foundation
 internal import Fuzzing
 internal import KVWire
+internal import TestCluster
 
 /// Sends generated requests to real servers for as long as one likes, and reports what became of the servers.
 @main

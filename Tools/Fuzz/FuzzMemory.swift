@@ -1,5 +1,5 @@
-internal import ChildProcess
 internal import Foundation
+internal import TestCluster
 
 /// The memory of a cluster's servers, in bytes.
 struct FuzzMemory: Sendable {
@@ -11,21 +11,8 @@ struct FuzzMemory: Sendable {
     /// With the records, which are not in the heap, and with what the allocator keeps.
     var resident = 0
 
-    /// - Returns: the path of the library that makes a server report its heap.
-    static func buildLibrary(in directory: URL) throws -> String {
-        let source = URL(filePath: #filePath).appending(path: "../../FuzzPreload/heap.c").standardized.path
-        let library = directory.appending(path: "heap.so").path
-        let compiler = try Child(
-            ["cc", "-shared", "-fPIC", "-O1", "-Wall", "-Wextra", "-Werror", "-o", library, source],
-            log: directory.appending(path: "cc.log")
-        )
-        compiler.join()
-        guard compiler.hasSucceeded else { throw FuzzError("can't compile \(source): \(compiler.output)") }
-        return library
-    }
-
     /// The least that the servers hold together from now on, so that requests under way do not count.
-    static func least(of servers: [Child], heapFiles: [String], until end: Date) -> FuzzMemory {
+    static func least(of servers: [RunningProcess], heapFiles: [String], until end: Date) -> FuzzMemory {
         var least = FuzzMemory(heap: .max, resident: .max)
         repeat {
             let pages = servers.map { number(in: "/proc/\($0.identifier)/statm", at: 1) }

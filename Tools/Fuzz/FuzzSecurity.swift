@@ -1,6 +1,6 @@
 internal import Foundation
 internal import KVSecurity
-internal import TestCertificates
+internal import TestCluster
 
 /// The certificates, tokens, ports and limits of a cluster that is set up for a network.
 final class FuzzSecurity: Sendable {
@@ -25,7 +25,7 @@ final class FuzzSecurity: Sendable {
     private var tokenFile: URL { certificates.directory.appendingPathComponent("tokens") }
 
     init() throws {
-        let free = try FuzzSocket.freePorts(3 * FuzzCluster.nodes.count)
+        let free = try freePorts(3 * FuzzCluster.nodes.count)
         ports = stride(from: 0, to: free.count, by: 3).map {
             Ports(native: free[$0], grpc: free[$0 + 1], admin: free[$0 + 2])
         }

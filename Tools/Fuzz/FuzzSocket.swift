@@ -83,23 +83,6 @@ final class FuzzSocket {
         return socket
     }
 
-    /// Ports that are free now.
-    static func freePorts(_ count: Int) throws -> [Int] {
-        let sockets = (0..<count).map { _ in Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0) }
-        defer { for socket in sockets { close(socket) } }
-        return try sockets.map { socket in
-            var address = loopback(0)
-            var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-            let failure = withUnsafeMutablePointer(to: &address) {
-                $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                    bind(socket, $0, length) + getsockname(socket, $0, &length)
-                }
-            }
-            guard failure == 0 else { throw FuzzError("no free port") }
-            return Int(UInt16(bigEndian: address.sin_port))
-        }
-    }
-
     private static func loopback(_ port: Int) -> sockaddr_in {
         var address = sockaddr_in()
         address.sin_family = sa_family_t(AF_INET)

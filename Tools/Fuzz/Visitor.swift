@@ -2,7 +2,7 @@ internal import Foundation
 internal import Fuzzing
 internal import KVSecurity
 internal import KVWire
-internal import TestCertificates
+internal import TestCluster
 
 /// One connection to any port of a server. It takes small steps in any order: it asks, sends a part, reads a part,
 /// garbles, changes its keys, and vanishes.

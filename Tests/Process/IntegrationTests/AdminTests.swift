@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -13,7 +14,11 @@ extension ProcessTests {
 
         @Test func answersHealthReadinessAndMetrics() async throws {
             let port = try freePorts(1)[0]
-            let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--admin-listen", "127.0.0.1:\(port)"])
+            let cluster = try Cluster.minimal(
+                nodes: 1,
+                shards: [[1]],
+                options: ["--admin-listen", "127.0.0.1:\(port)"]
+            )
             try await cluster.waitReady()
             #expect(try await cluster.set("k", "value").exitCode == 0)
 
@@ -44,7 +49,7 @@ extension ProcessTests {
         @Test(arguments: ["--shardmap", "--nodes"])
         func theOneSetOfACommandReachesAReplicaDirectlyIfItIsToBeReplicated(source: String) async throws {
             let port = try freePorts(1)[0]
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
             try cluster.start("n1")
             try cluster.start("n2", options: ["--admin-listen", "127.0.0.1:\(port)"])
             _ = try await cluster.settledMembers()
@@ -58,17 +63,20 @@ extension ProcessTests {
 
         @Test func prometheusTakesItsMetricsAndItsAlarms() async throws {
             let (port, prometheusPort) = (try freePorts(2)[0], try freePorts(2)[1])
-            let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--admin-listen", "127.0.0.1:\(port)"])
+            let cluster = try Cluster.minimal(
+                nodes: 1,
+                shards: [[1]],
+                options: ["--admin-listen", "127.0.0.1:\(port)"]
+            )
             try await cluster.waitReady()
             for number in 0..<64 { try await cluster.set("k", "\(number)") }
 
             let text = try #require(try ask(port, "GET /metrics").components(separatedBy: "\r\n\r\n").last)
-            let promtool = try tool("promtool")
+            let promtool = try Binary.provided("promtool")
             let lint = try await RunningProcess(["check", "metrics"], executable: promtool, input: Array(text.utf8))
                 .finish()
             #expect(lint.exitCode == 0, "\(lint.text) \(lint.errors)")
-            let packaging = URL(filePath: #filePath).appending(path: "../../../../packaging/prometheus").standardized
-                .path
+            let packaging = Repository.file("packaging/prometheus").path
             let rules = try await RunningProcess(
                 ["test", "rules", "alerts.test.yml"],
                 executable: promtool,
@@ -89,7 +97,7 @@ extension ProcessTests {
                     "--config.file=\(configuration.path)", "--storage.tsdb.path=\(cluster.directory.path)/tsdb",
                     "--web.listen-address=\(address)",
                 ],
-                executable: try tool("prometheus")
+                executable: try Binary.provided("prometheus")
             )
             for query in [
                 "shardkv_ready == 1", #"shardkv_requests_total{method="Set"} >= 64"#,
@@ -106,7 +114,11 @@ extension ProcessTests {
         /// All nodes refuse the same map, and still serve.
         @Test func aRefusedMapIsToldAndLeavesItReady() async throws {
             let port = try freePorts(1)[0]
-            let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--admin-listen", "127.0.0.1:\(port)"])
+            let cluster = try Cluster.minimal(
+                nodes: 1,
+                shards: [[1]],
+                options: ["--admin-listen", "127.0.0.1:\(port)"]
+            )
             try await cluster.waitReady()
             try Data("{}".utf8).write(to: URL(fileURLWithPath: cluster.mapPath), options: .atomic)
             try await eventually("the refusal") {
@@ -116,7 +128,7 @@ extension ProcessTests {
         }
 
         @Test func anAddressInUseIsToldBeforeTheNodeJoins() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             let taken = "127.0.0.1:\(cluster.port("n1"))"
             let ended = try await shardkv(

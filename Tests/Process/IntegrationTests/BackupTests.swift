@@ -2,6 +2,7 @@ import Foundation
 import KVCore
 import KVWire
 import Synchronization
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -9,7 +10,7 @@ extension ProcessTests {
     @Suite(.serialized)
     struct BackupTests {
         private func makeSource(keepsData: Bool = false) async throws -> Cluster {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]], keepsData: keepsData)
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]], keepsData: keepsData)
             try await cluster.waitReady()
             let commands = (0..<200).map { "set key\($0) value\($0)" }
             _ = try await cluster.shell(
@@ -35,7 +36,7 @@ extension ProcessTests {
             let check = try await shardkv("log", "check", backup)
             #expect(check.exitCode == 0 && check.text.contains("intact"), "\(check)")
 
-            let target = try Cluster(nodes: 2, shards: [[1], [2], [1, 2], [2], [1]])
+            let target = try Cluster.minimal(nodes: 2, shards: [[1], [2], [1, 2], [2], [1]])
             try await target.waitReady()
             let restored = try await shardkv("restore", backup, "--shardmap", target.mapPath)
             #expect(restored.exitCode == 0 && restored.text == "201 records restored\n", "\(restored)")
@@ -54,7 +55,7 @@ extension ProcessTests {
                 let set = SetRequest(key: Array(key.utf8), value: [1], withVersion: true)
                 return try RawConnection.toServer(at: cluster.port("n1")).call([set])[0].version
             }
-            let source = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let source = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
             let clock = try await source.clockLibrary(aheadMilliseconds: 3_600_000)
             try source.start("n1", by: ["/usr/bin/env", "LD_PRELOAD=\(clock)"])
             try await source.waitReady()
@@ -62,7 +63,7 @@ extension ProcessTests {
             let backup = source.directory.appendingPathComponent("backup").path
             try #require(try await shardkv("backup", backup, "--shardmap", source.mapPath).exitCode == 0)
 
-            let target = try Cluster(nodes: 1, shards: [[1], [1], [1]])
+            let target = try Cluster.minimal(nodes: 1, shards: [[1], [1], [1]])
             try await target.waitReady()
             try #require(try setVersion(of: "other", in: target) < old)
             try #require(try await shardkv("restore", backup, "--shardmap", target.mapPath).exitCode == 0)
@@ -72,7 +73,7 @@ extension ProcessTests {
         @Test func dataDirectoriesOfStoppedNodesAreBackupsToo() async throws {
             let source = try await makeSource(keepsData: true)
             let directories = source.nodes.map { source.dataPath($0) }
-            let target = try Cluster(nodes: 1, shards: [[1], [1]])
+            let target = try Cluster.minimal(nodes: 1, shards: [[1], [1]])
             try await target.waitReady()
             let arguments = ["restore"] + directories + ["--shardmap", target.mapPath]
             let running = try await RunningProcess(arguments).finish()
@@ -85,7 +86,7 @@ extension ProcessTests {
         }
 
         @Test func aBackupThatFailedIsNoBackup() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1], [2]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1], [2]])
             try await cluster.waitReady()
             let backup = cluster.directory.appendingPathComponent("backup").path
             #expect(try await shardkv("backup", backup, "--node", "n1", "--shardmap", cluster.mapPath).exitCode == 2)
@@ -106,7 +107,7 @@ extension ProcessTests {
             let source = try await makeSource()
             let backup = source.directory.appendingPathComponent("volume").path
             try FileManager.default.createDirectory(atPath: backup + "/lost+found", withIntermediateDirectories: true)
-            let target = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]], starts: false)
+            let target = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]], starts: false)
             let tagged = target.mapText([[1, 2], [2, 1]]).replacing(
                 #""numShards""#,
                 with: #""hashTags": true, "numShards""#
@@ -138,7 +139,7 @@ extension ProcessTests {
 
         /// All values at once would take four times their timeout, and so would each repetition.
         @Test func aRestoreFitsASlowLink() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], hasLinks: true)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], proxy: Link.init)
             try await cluster.waitReady()
             let value = String(repeating: "v", count: 50_000)
             _ = try await cluster.shell((0..<40).map { "set key\($0) \(value)" })

@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -16,7 +17,7 @@ extension ProcessTests {
 
         @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
         func faultsOfEtcdDoNoHarm() async throws {
-            let result = try await chaos("--etcd", "--etcd-binary", tool("etcd"), "--seconds", "8", "--seed", "3")
+            let result = try await chaos("--etcd", "--seconds", "8", "--seed", "3")
             #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
         }
 
@@ -71,7 +72,7 @@ extension ProcessTests {
             defer { try? FileManager.default.removeItem(at: output) }
             return try await RunningProcess(
                 ["--binary", Binary.path, "--output", output.path] + arguments,
-                executable: Binary.chaos
+                executable: Binary.built("Chaos")
             ).finish(within: 600)
         }
     }

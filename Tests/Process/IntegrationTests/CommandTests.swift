@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -6,7 +7,7 @@ extension ProcessTests {
     @Suite(.serialized)
     struct CommandTests {
         @Test func setGetDelete() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
             try await cluster.waitReady()
 
             #expect(try await cluster.get("color").exitCode == 1)
@@ -34,7 +35,7 @@ extension ProcessTests {
         }
 
         @Test func aServersAddressIsEnough() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
             try await cluster.waitReady()
             let nodes = "127.0.0.1:\(cluster.port("n3")),127.0.0.1:\(cluster.port("n1"))"
             let set = try await shardkv("set", "k", "v", "--nodes", nodes)
@@ -48,7 +49,7 @@ extension ProcessTests {
         }
 
         @Test func valuesAreBinaryAndMayBeEmpty() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             let bytes = (0..<100_000).map { UInt8(truncatingIfNeeded: $0) }
             let set = try await shardkv("set", "bin", "-", "--shardmap", cluster.mapPath, input: bytes)
@@ -60,7 +61,7 @@ extension ProcessTests {
         }
 
         @Test func argumentsAreAnyBytes() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             // A shell, because Foundation passes text only.
             let script = #"""
@@ -79,7 +80,7 @@ extension ProcessTests {
         }
 
         @Test func timeToLive() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             #expect(try await cluster.set("short", "v", "400").exitCode == 0)
             try await eventually("the value expires") { try await cluster.get("short").exitCode == 1 }
@@ -106,7 +107,7 @@ extension ProcessTests {
 
         /// From the key to the node that a read would ask, and why.
         @Test func explainShowsTheWayOfAKey() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2, 3], [1, 2, 3]])
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3], [1, 2, 3]])
             try await cluster.waitReady()
             #expect(try await cluster.set("a", "value").exitCode == 0)
             func explain() async throws -> [String: String] {
@@ -137,7 +138,7 @@ extension ProcessTests {
         }
 
         @Test func badInputIsExplained() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1], []])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1], []])
             try await cluster.waitReady()
             for arguments in [["get", ""], ["set", "", "v"], ["delete", ""]] {
                 let result = try await RunningProcess(arguments + ["--shardmap", cluster.mapPath]).finish()
@@ -169,7 +170,7 @@ extension ProcessTests {
         }
 
         @Test func shellAnswersLineByLine() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]])
             try await cluster.waitReady()
             let lines = try await cluster.shell([
                 "set a 1", "get a", "get missing", #"set "two words" "x\x00\n\"\\""#, #"get "two words""#,
@@ -187,7 +188,7 @@ extension ProcessTests {
         }
 
         @Test func contentsAndStatus() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2], [2]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2]])
             try await cluster.waitReady()
             _ = try await cluster.shell((0..<50).map { "set key\($0) value\($0)" })
             var found = 0
@@ -205,7 +206,7 @@ extension ProcessTests {
         }
 
         @Test func stressReportsAndChecks() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
             try await cluster.waitReady()
             let latencyLog = cluster.mapPath + ".latencies"
             let result = try await shardkv(
@@ -242,7 +243,7 @@ extension ProcessTests {
 
         /// What a cluster holds, copied through the shell, TTLs included.
         @Test func contentsAreTheShellsInput() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             _ = try await cluster.shell(["set a 1", "set b 2 3600000"])
             let contents = try await shardkv("contents", "1", "--shardmap", cluster.mapPath)
@@ -257,7 +258,7 @@ extension ProcessTests {
 
         /// A summary that people and scripts search for "100%" has none.
         @Test func stressWithoutServersClaimsNoSuccess() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
             let arguments = ["stress", "--shardmap", cluster.mapPath, "--duration", "500ms", "--timeout", "100ms"]
             let result = try await RunningProcess(arguments).finish()
             #expect(result.exitCode == 2 && result.errors.contains("no request succeeded"), "\(result.errors)")

@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -13,7 +14,7 @@ extension ProcessTests {
         }
 
         @Test func aVolumeThatWasGivenUpIsSetAsideAndRestored() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1]], keepsData: true)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1]], keepsData: true)
             try await cluster.waitReady()
             #expect(try await cluster.shell(["set a 1"]) == ["OK"])
             #expect(try await recoverWithoutDisks(cluster).contains("no node says that a shard waits"))

@@ -1,5 +1,6 @@
 import Foundation
 import ShardKV
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -27,7 +28,7 @@ extension ProcessTests {
         }
 
         @Test func aStoppedClusterComesBack() async throws {
-            let cluster = try Cluster(nodes: 3, shards: Self.owners, keepsData: true)
+            let cluster = try Cluster.minimal(nodes: 3, shards: Self.owners, keepsData: true)
             try await cluster.waitReady()
             try await write(cluster)
             try await cluster.stopAll(SIGTERM)
@@ -42,7 +43,7 @@ extension ProcessTests {
 
         /// Twice, so that what was read from the disks is on them.
         @Test func aKilledClusterComesBackWithAllDurableWrites() async throws {
-            let cluster = try Cluster(
+            let cluster = try Cluster.minimal(
                 nodes: 3,
                 shards: Self.owners,
                 options: ["--durability", "durable"],
@@ -59,7 +60,7 @@ extension ProcessTests {
         }
 
         @Test func aClusterComesBackUnderAnotherMap() async throws {
-            let cluster = try Cluster(nodes: 4, shards: Self.owners, keepsData: true)
+            let cluster = try Cluster.minimal(nodes: 4, shards: Self.owners, keepsData: true)
             try await cluster.waitReady()
             try await write(cluster)
             try await cluster.stopAll(SIGTERM)
@@ -71,7 +72,7 @@ extension ProcessTests {
 
         /// Of a shard that came, went and came again, only the last stay counts.
         @Test func aShardThatReturnsBringsNothingOldBack() async throws {
-            let cluster = try Cluster(
+            let cluster = try Cluster.minimal(
                 nodes: 2,
                 shards: [[1, 2]],
                 options: ["--durability", "durable"],
@@ -92,7 +93,7 @@ extension ProcessTests {
 
         /// The other servers write to their disks within a second: the cluster is killed before.
         @Test func aDurableWriteStaysDurableOnItsWayToThePrimary() async throws {
-            let cluster = try Cluster(nodes: 3, shards: Self.owners, keepsData: true)
+            let cluster = try Cluster.minimal(nodes: 3, shards: Self.owners, keepsData: true)
             try await cluster.waitReady()
             let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
             for node in cluster.nodes {
@@ -119,7 +120,7 @@ extension ProcessTests {
 
         /// A limit on the size of files makes every write to them fail, as a full disk does.
         @Test func aFullDiskRefusesDurableWritesOnly() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], keepsData: true)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], keepsData: true)
             try await cluster.waitReady()
             func limit(_ size: String) async throws {
                 let pid = "\(cluster.server("n1").identifier)"
@@ -158,7 +159,7 @@ extension ProcessTests {
 
         @Test(arguments: [[1, 2], [2, 1]]) func aReplicaWithoutADiskTakesOnlyTheLevelMemory(owners: [Int]) async throws
         {
-            let cluster = try Cluster(nodes: 2, shards: [owners], starts: false)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [owners], starts: false)
             try cluster.start("n1", options: ["--data-dir", cluster.dataPath("n1")])
             try cluster.start("n2")
             try await cluster.waitReady()
@@ -175,7 +176,12 @@ extension ProcessTests {
         }
 
         @Test(arguments: ["logged", "durable"]) func aRemovedDirectoryTakesNoDurableWrite(level: String) async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--durability", level], keepsData: true)
+            let cluster = try Cluster.minimal(
+                nodes: 1,
+                shards: [[1]],
+                options: ["--durability", level],
+                keepsData: true
+            )
             try await cluster.waitReady()
             try await eventually("it is removed") {
                 (try? FileManager.default.removeItem(atPath: cluster.dataPath("n1"))) != nil
@@ -187,7 +193,7 @@ extension ProcessTests {
         }
 
         @Test func aDirectoryForgetsTheShardsThatHaveMovedAway() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1]], keepsData: true)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1]], keepsData: true)
             try await cluster.waitReady()
             #expect(try await cluster.set("k", "v", "--durability=durable").exitCode == 0)
             try cluster.writeMap([[2]])
@@ -202,18 +208,18 @@ extension ProcessTests {
         }
 
         @Test func aRestoreCountsWhatHasExpired() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], keepsData: true)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], keepsData: true)
             try await cluster.waitReady()
             #expect(try await cluster.shell(["set a 1", "set b 1 1"]) == ["OK", "OK"])
             try await cluster.stopAll(SIGTERM)
-            let other = try Cluster(nodes: 1, shards: [[1]])
+            let other = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await other.waitReady()
             let restored = try await shardkv("restore", cluster.dataPath("n1"), "--shardmap", other.mapPath)
             #expect(restored.text == "1 records restored, 1 left out: they have expired\n", "\(restored)")
         }
 
         @Test func oneCommandRecoversAllShardsThatWaitForANode() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]], keepsData: true)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]], keepsData: true)
             try await cluster.waitReady()
             #expect(try await cluster.set("k", "v", "--durability=durable").exitCode == 0)
             cluster.server("n2").signal(SIGTERM)

@@ -1,5 +1,5 @@
 import Foundation
-import TestCertificates
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -7,23 +7,12 @@ extension ProcessTests {
         @Test func onlyAHolderOfACertificateUsesTheRegistry() async throws {
             let files = try TestCertificates(["etcd@127.0.0.1", "shardkv"])
             let foreign = try TestCertificates(["shardkv"])
-            let ports = try freePorts(2)
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], starts: false)
-            let (client, peer) = ("https://127.0.0.1:\(ports[0])", "http://127.0.0.1:\(ports[1])")
-            let etcd = try RunningProcess(
-                [
-                    "--data-dir", "\(cluster.directory.path)/etcd", "--listen-client-urls", client,
-                    "--advertise-client-urls", client, "--listen-peer-urls", peer, "--client-cert-auth",
-                    "--cert-file", files.certificate("etcd"), "--key-file", files.key("etcd"),
-                    "--trusted-ca-file", files.authority,
-                ],
-                executable: try tool("etcd")
-            )
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
+            let etcd = try await Etcd.started(certificates: files)
             defer { etcd.signal(SIGKILL) }
-            try await eventually("etcd listens") { (try? RawConnection(ports[0])) != nil }
             func options(trusts: TestCertificates, shows: TestCertificates) -> [String] {
                 [
-                    "--registry", "etcd://127.0.0.1:\(ports[0])", "--etcd-ca", trusts.authority,
+                    "--registry", etcd.location, "--etcd-ca", trusts.authority,
                     "--etcd-certificate", shows.certificate("shardkv"), "--etcd-key", shows.key("shardkv"),
                 ]
             }

@@ -1,5 +1,6 @@
 import Foundation
 import ShardKV
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -7,7 +8,7 @@ extension ProcessTests {
     @Suite(.serialized)
     struct FailureTests {
         @Test func aKilledReplicaFailsNoGet() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]])
             try await cluster.waitReady()
             _ = try await cluster.shell((0..<50).map { "set key\($0) value\($0)" })
             let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
@@ -29,7 +30,7 @@ extension ProcessTests {
         }
 
         @Test func aHungReplicaCostsAnAttemptAndNotTheCall() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]])
             try await cluster.waitReady()
             #expect(try await cluster.set("k", "v").exitCode == 0)
             cluster.server("n1").signal(SIGSTOP)
@@ -49,7 +50,7 @@ extension ProcessTests {
 
         /// More than a server takes in advance of one connection.
         @Test func manyWritesCostNoReplica() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]])
             try await cluster.waitReady()
             let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
             let value = [UInt8](repeating: 1, count: 1 << 20)
@@ -59,7 +60,7 @@ extension ProcessTests {
         }
 
         @Test func oneOfTwoReplicasTakesWritesAloneAndTheOtherComesBack() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]])
             try await cluster.waitReady()
             cluster.server("n2").signal(SIGKILL)
             _ = try await cluster.server("n2").finish()
@@ -73,7 +74,7 @@ extension ProcessTests {
         }
 
         @Test func clientsThatRaceLeaveReplicasEqual() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2, 3]])
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]])
             try await cluster.waitReady()
             let clients = try (0..<4).map { _ in
                 try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
@@ -99,7 +100,7 @@ extension ProcessTests {
 
         @Test func aHungSourceDoesNotStopAMove() async throws {
             // n3 is to copy from n1 or n2; n1 hangs.
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2]])
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2]])
             try await cluster.waitReady()
             _ = try await cluster.shell((0..<100).map { "set key\($0) value\($0)" })
             cluster.server("n1").signal(SIGSTOP)
@@ -116,7 +117,7 @@ extension ProcessTests {
 
         @Test func aBatchOfWritesMayBeLargerThanOneRequest() async throws {
             let limits = ["--max-key-bytes", "100", "--max-value-bytes", "1000"]
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], options: limits)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], options: limits)
             try await cluster.waitReady()
             let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
             let value = String(repeating: "x", count: 1000)

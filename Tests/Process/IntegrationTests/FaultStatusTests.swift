@@ -1,5 +1,6 @@
 import Foundation
 import Synchronization
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -23,7 +24,7 @@ extension ProcessTests {
         }
 
         private func healthy(nodes: Int, shards: [[Int]], options: [String] = []) async throws -> Cluster {
-            let cluster = try Cluster(nodes: nodes, shards: shards, options: options)
+            let cluster = try Cluster.minimal(nodes: nodes, shards: shards, options: options)
             try await cluster.waitReady()
             try await eventually("ready") { try await firstLine(cluster) == "ready" }
             return cluster
@@ -86,7 +87,7 @@ extension ProcessTests {
         }
 
         @Test func aShardWaitsForTheRecordsOfADisk() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
             func start(_ node: String) throws {
                 try cluster.start(node, options: ["--data-dir", "\(cluster.directory.path)/\(node)"])
             }
@@ -98,7 +99,7 @@ extension ProcessTests {
         }
 
         @Test func aClockIsWrong() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2, 3]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]], starts: false)
             let library = try await cluster.clockLibrary(aheadMilliseconds: 3_600_000)
             for node in ["n1", "n2"] { try cluster.start(node) }
             try cluster.start("n3", by: ["/usr/bin/env", "LD_PRELOAD=\(library)"])
@@ -117,7 +118,7 @@ extension ProcessTests {
         }
 
         @Test func aDiskIsFull() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
             let directory = cluster.directory.appending(path: "data").path
             try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
             // A disk of the server's own, with room for the log's first files.
@@ -144,7 +145,7 @@ extension ProcessTests {
 
         /// The network changes a key on its way from the primary to the other replica.
         @Test func replicasDiffer() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], hasLinks: true)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], proxy: Link.init)
             let other = try await cluster.settledMembers()[1]
             cluster.links[other]?.state.withLock {
                 $0.alter = { $0.replacing(Array("stray-1".utf8), with: Array("stray-2".utf8)) }
@@ -154,13 +155,13 @@ extension ProcessTests {
         }
 
         @Test func theRegistryIsAway() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], starts: false)
-            let etcd = try await cluster.startEtcd()
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
+            let etcd = try await Etcd.started()
             for node in cluster.nodes {
-                try cluster.start(node, options: ["--registry", "etcd://127.0.0.1:\(etcd.port)"])
+                try cluster.start(node, options: ["--registry", etcd.location])
             }
             try await cluster.waitReady()
-            etcd.process.signal(SIGKILL)
+            etcd.signal(SIGKILL)
             try await expect(cluster, "the registry fails, so no shard can change its nodes")
             #expect(try await cluster.set("k", "v").exitCode == 0)
         }

@@ -1,5 +1,6 @@
 import Foundation
 import Synchronization
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -38,7 +39,7 @@ extension ProcessTests {
         }
 
         @Test func aNodeThatIsCutOffSaysNo() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2, 3]], hasLinks: true, starts: false)
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]], proxy: Link.init, starts: false)
             let ports = try freePorts(4)
             let (admin, grpc) = (ports.prefix(3), ports[3])
             for (node, port) in zip(cluster.nodes, admin) {
@@ -73,7 +74,7 @@ extension ProcessTests {
 
         /// An orchestrator may start the next node only when this one is ready.
         @Test func theFirstNodeIsReadyAloneAndAShardThatWaitsDoesNotChangeThat() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1], [1, 2], [2]], keepsData: true, starts: false)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1], [1, 2], [2]], keepsData: true, starts: false)
             let port = try freePorts(1)[0]
             let options = ["--admin-listen", "127.0.0.1:\(port)"]
             try cluster.start("n1", options: options)
@@ -92,7 +93,7 @@ extension ProcessTests {
 
         /// So a rolling restart that follows `/readyz` stops no second node meanwhile.
         @Test func aNodeThatHasStartedIsNotReadyBeforeItHasItsShards() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], options: ["--copy-rate", "10KiB"])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], options: ["--copy-rate", "10KiB"])
             try await cluster.waitReady()
             _ = try await cluster.shell((0..<30).map { "set k\($0) \(String(repeating: "v", count: 100_000))" })
             cluster.server("n2").signal(SIGKILL)

@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -6,7 +7,7 @@ extension ProcessTests {
     @Suite(.serialized)
     struct HostTests {
         @Test func aHangupReloadsTheTokensAndEndsNothing() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
             let tokens = cluster.directory.appending(path: "tokens").path
             _ = try await shardkv("token", "web", "--allow", "read", "--file", tokens)
             try cluster.start("n1", by: ["env", "SHARDKV_SERVER_TOKENS=\(tokens)"])
@@ -19,7 +20,7 @@ extension ProcessTests {
         }
 
         @Test func aLogThatNobodyReadsStopsNeitherShardsNorTheEnd() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[2, 1]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[2, 1]], starts: false)
             let path = cluster.directory.appending(path: "pipe").path
             try #require(mkfifo(path, 0o600) == 0)
             let pipe = open(path, O_RDWR | O_NONBLOCK)
@@ -47,7 +48,7 @@ extension ProcessTests {
                 var bytes = [UInt8](repeating: 0, count: 4096)
                 return recv(manager, &bytes, bytes.count, 0) > 0 && bytes.starts(with: start.utf8)
             }
-            let cluster = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
             try cluster.start("n1", by: ["env", "NOTIFY_SOCKET=@\(name)"])
             try await eventually("READY") { hears("READY=1\n") }
             #expect(try await cluster.set("k", "v").exitCode == 0)
@@ -56,7 +57,7 @@ extension ProcessTests {
         }
 
         @Test func anEndWithoutTheLastFlushIsAFailure() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], keepsData: true)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], keepsData: true)
             try await cluster.waitReady()
             // The server may create a file while the others are removed.
             try await eventually("the loss") {
@@ -69,7 +70,7 @@ extension ProcessTests {
         }
 
         @Test func aFullNodeStartsAgainButNotWithLessMemory() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], keepsData: true, starts: false)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], keepsData: true, starts: false)
             try cluster.start("n1", options: ["--max-memory", "16MiB"])
             try await cluster.waitReady()
             let value = String(repeating: "v", count: 100_000)

@@ -1,5 +1,6 @@
 import Foundation
 import ShardKV
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -7,7 +8,7 @@ extension ProcessTests {
     @Suite(.serialized)
     struct HostileTests {
         @Test func garbageHurtsNobody() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             let port = cluster.port("n1")
             #expect(try await cluster.set("k", "v").exitCode == 0)
@@ -47,7 +48,7 @@ extension ProcessTests {
         }
 
         @Test func aClientThatNeverReadsCostsABoundedAmount() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             let value = String(repeating: "x", count: 4 << 20)
             let stored = try await cluster.shell(["set k \(value)"], "--timeout", "30s")
@@ -65,7 +66,7 @@ extension ProcessTests {
         }
 
         @Test func forwardedWritesEndWithTheirClients() async throws {
-            let cluster = try Cluster(
+            let cluster = try Cluster.minimal(
                 nodes: 2,
                 shards: [[1, 2]],
                 options: ["--max-memory=128MiB", "--max-value-bytes=8MiB"]
@@ -94,7 +95,7 @@ extension ProcessTests {
             setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
             let count = min(5000, Int(limit.rlim_cur) - 500)
 
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             let before = residentBytes(cluster.server("n1").identifier)
             var connections: [RawConnection] = []
@@ -114,7 +115,7 @@ extension ProcessTests {
         }
 
         @Test func aConnectionWithoutATokenEnds() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
             let tokens = cluster.directory.path + "/tokens"
             _ = try await shardkv("token", "web", "--allow", "read", "--file", tokens)
             try cluster.start("n1", options: ["--tokens", tokens])

@@ -1,5 +1,6 @@
 import Foundation
 import ShardKV
+import TestCluster
 import Testing
 
 extension ProcessTests {

@@ -1,9 +1,10 @@
 import Foundation
 import KVWire
 import Synchronization
+import TestCluster
 
 /// Passes connections on to a port of this machine. It knows each caller by its Introduce, and can cut it off.
-final class Link: Sendable {
+final class Link: ServerProxy {
     /// The name of every caller that is no node.
     static let client = "client"
 

@@ -2,6 +2,7 @@ import Foundation
 import KVCore
 import KVWire
 import ShardKV
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -10,7 +11,7 @@ extension ProcessTests {
     struct LockTests {
         /// A busy machine makes the lock seem longer, never shorter.
         @Test func aLockLastsItsTimeWithASlowClock() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]])
             let library = try await cluster.clockLibrary(aheadMilliseconds: -900)
             try await cluster.waitReady()
             let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
@@ -29,7 +30,7 @@ extension ProcessTests {
         /// While locks expire, their owner extends them on one thread of the server, and another client reads them on
         /// the other one, in the opposite order.
         @Test func anExpiredValueIsNotExtendedByAnotherThread() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--threads", "2"])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], options: ["--threads", "2"])
             try await cluster.waitReady()
             let owner = try RawConnection.toServer(at: cluster.port("n1"))
             let reader = try RawConnection.toServer(at: cluster.port("n1"))

@@ -1,6 +1,7 @@
 import Foundation
 import ShardKV
 import Synchronization
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -8,7 +9,7 @@ extension ProcessTests {
     @Suite(.serialized)
     struct MapChangeTests {
         @Test func oneStepMoveLosesNothing() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1], [1]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1], [1]])
             try await cluster.waitReady()
             // More than 4 MiB a shard: larger than one page.
             let filler = String(repeating: "f", count: 10_000)
@@ -32,7 +33,7 @@ extension ProcessTests {
             // initial-4-node → migrated-4-node, and back.
             let initial = [[1, 2], [1, 2], [2, 3], [2, 3], [3, 4], [3, 4], [4, 1], [4, 1]]
             let migrated = [[2, 3], [2, 3], [3, 4], [3, 4], [4, 1], [4, 1], [1, 2], [1, 2]]
-            let cluster = try Cluster(nodes: 4, shards: initial)
+            let cluster = try Cluster.minimal(nodes: 4, shards: initial)
             try await cluster.waitReady()
             let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
             let following = Task { try await client.run() }
@@ -94,7 +95,7 @@ extension ProcessTests {
         }
 
         @Test func badMapsAreRefusedAndTheLastGoodOneStays() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1], [2]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1], [2]])
             try await cluster.waitReady()
             #expect(try await cluster.set("k", "v").exitCode == 0)
             let good = cluster.directory.appendingPathComponent("good.json").path
@@ -121,7 +122,7 @@ extension ProcessTests {
         }
 
         @Test func mapFilesNamedOrReplacedInAnyWayAreFollowed() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1]], starts: false)
             let directory = cluster.directory
             // As Kubernetes does: map.json → data/map.json, data → the newest directory.
             for (version, shards) in [("v1", [[1]]), ("v2", [[2]])] {
@@ -153,7 +154,7 @@ extension ProcessTests {
         }
 
         @Test func aNodeLeftOutOfTheMapHandsOverAndServesNothing() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
             try await cluster.waitReady()
             let keys = (0..<300).map { "key\($0)" }
             _ = try await cluster.shell(keys.map { "set \($0) v-\($0)" })
@@ -170,7 +171,7 @@ extension ProcessTests {
         }
 
         @Test func aShardWithoutNodesIsDroppedAndComesBackEmpty() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             #expect(try await cluster.set("k", "v").exitCode == 0)
             let before = cluster.directory.appendingPathComponent("before.json").path
@@ -185,14 +186,14 @@ extension ProcessTests {
         }
 
         @Test func fiveNodesStartTogether() async throws {
-            let cluster = try Cluster(nodes: 5, shards: (0..<10).map { i in (0..<3).map { (i + $0) % 5 + 1 } })
+            let cluster = try Cluster.minimal(nodes: 5, shards: (0..<10).map { i in (0..<3).map { (i + $0) % 5 + 1 } })
             try await cluster.waitReady()
             #expect(try await cluster.set("k", "v").exitCode == 0)
             #expect(try await cluster.get("k").text == "v")
         }
 
         @Test func aMapThatWasRefusedAtTheStartCanBeCorrected() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1], [1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1], [1]])
             try await cluster.waitReady()
             try await cluster.stopAll(SIGTERM)
             try cluster.writeMap([[1]])

@@ -1,6 +1,7 @@
 import Foundation
 import KVWire
 import Synchronization
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -9,7 +10,7 @@ extension ProcessTests {
     struct PartitionTests {
         /// The replicas reach the primary, so the view stays as it is.
         @Test func aWriteGetsToAPrimaryThatOnlyOtherNodesReach() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2, 3]], hasLinks: true)
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]], proxy: Link.init)
             let members = try await cluster.settledMembers()
             cluster.links[members[0]]?.cut(Link.client)
             let set = try await cluster.set("key", "new", "--timeout", "6s")
@@ -21,11 +22,11 @@ extension ProcessTests {
         /// It answers heartbeats, so only the missing answer shows that it fails. With etcd, nobody knows that the old
         /// primary has ended, so both others seem silent to the new one.
         @Test func aReplicaThatGivesANewPrimaryNoTailIsDropped() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2, 3]], hasLinks: true, starts: false)
-            let etcd = try await cluster.startEtcd()
-            defer { etcd.process.signal(SIGKILL) }
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]], proxy: Link.init, starts: false)
+            let etcd = try await Etcd.started()
+            defer { etcd.signal(SIGKILL) }
             for node in cluster.nodes {
-                try cluster.start(node, options: ["--registry", "etcd://127.0.0.1:\(etcd.port)"])
+                try cluster.start(node, options: ["--registry", etcd.location])
             }
             let members = try await cluster.settledMembers()
             #expect(try await cluster.set("key", "value").exitCode == 0)
@@ -39,9 +40,9 @@ extension ProcessTests {
 
         /// The primary is cut off from the other node and from etcd, and is dropped. The backup reaches both nodes.
         @Test func aBackupHasWhatWasWrittenBeforeIt() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], hasLinks: true, starts: false)
-            let etcd = try await cluster.startEtcd()
-            defer { etcd.process.signal(SIGKILL) }
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], proxy: Link.init, starts: false)
+            let etcd = try await Etcd.started()
+            defer { etcd.signal(SIGKILL) }
             let toEtcd = ["n1": try Link(to: etcd.port), "n2": try Link(to: etcd.port)]
             defer { withExtendedLifetime(toEtcd) {} }
             for (node, link) in toEtcd {
@@ -62,7 +63,7 @@ extension ProcessTests {
             let backup = cluster.directory.appending(path: "backup").path
             let made = try await shardkv("backup", backup, "--shardmap", cluster.mapPath)
             try #require(made.exitCode == 0, "\(made.errors)")
-            let second = try Cluster(nodes: 1, shards: [[1]])
+            let second = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await second.waitReady()
             #expect(try await shardkv("restore", backup, "--shardmap", second.mapPath).exitCode == 0)
             let values = try await second.shell((old + new).map { "get \($0)" })
@@ -72,17 +73,17 @@ extension ProcessTests {
         /// etcd stands still and a replica dies, so no write can complete. The writers give up and leave. Heartbeats
         /// are the measure: the primary may send little beside them, however many writes wait.
         @Test func writesThatWaitAreNotRepeated() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2, 3]], hasLinks: true, starts: false)
-            let etcd = try await cluster.startEtcd()
-            defer { etcd.process.signal(SIGKILL) }
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]], proxy: Link.init, starts: false)
+            let etcd = try await Etcd.started()
+            defer { etcd.signal(SIGKILL) }
             let admin = Dictionary(uniqueKeysWithValues: zip(cluster.nodes, try freePorts(3)))
             for (node, port) in admin {
-                let registry = "etcd://127.0.0.1:\(etcd.port)"
+                let registry = etcd.location
                 try cluster.start(node, options: ["--registry", registry, "--admin-listen", "127.0.0.1:\(port)"])
             }
             let members = try await cluster.settledMembers()
             let (living, dead) = (cluster.links[members[1]]!, cluster.links[members[2]]!)
-            etcd.process.signal(SIGSTOP)
+            etcd.signal(SIGSTOP)
             cluster.server(members[2]).signal(SIGKILL)
 
             func requests(_ method: String) throws -> Int {

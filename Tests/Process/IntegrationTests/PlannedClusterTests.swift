@@ -2,6 +2,7 @@ import Foundation
 import KVSharding
 import KVWire
 import ShardKV
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -30,21 +31,16 @@ extension ProcessTests {
         }
 
         @Test func nodesJoinAndADeadOneIsReplaced() async throws {
-            let cluster = try Cluster(nodes: 5, shards: [[1]], starts: false)
-            let registry = cluster.directory.appendingPathComponent("registry").path
-            var servers: [String: RunningProcess] = [:]
-            func start(_ node: String, at place: String) throws {
-                let listen = "127.0.0.1:\(cluster.port(place))"
-                servers[node] = try RunningProcess([
-                    "server", "--registry", registry, "--node", node, "--listen", listen,
-                ])
-            }
+            var options = Cluster.Options.minimal(nodes: 5, shards: [])
+            (options.placement, options.registry) = (.planned([]), .directory)
+            let cluster = try Cluster(options)
+            let registry = try #require(cluster.registry)
             // One server starts before the policy is there.
-            try start("n1", at: "n1")
-            try await eventually("n1 waits") { servers["n1"]!.errors.contains("waiting for shardkv init") }
+            try cluster.start("n1")
+            try await eventually("n1 waits") { cluster.server("n1").errors.contains("waiting for shardkv init") }
             let words = ["init", "--registry", registry, "--nodes", "3", "--shards", "8"]
             #expect(try await RunningProcess(words).finish().text.contains("begins when 3 nodes run"))
-            for node in ["n2", "n3"] { try start(node, at: node) }
+            for node in ["n2", "n3"] { try cluster.start(node) }
             try await waitForNodes("n1", "n2", "n3", in: cluster)
             #expect(try map(cluster).hashTags)
             #expect(try await run("set", "k", "v", in: cluster).exitCode == 0)
@@ -55,10 +51,10 @@ extension ProcessTests {
             )
             #expect(try await run("shardmap", "remove", "n3", in: cluster).errors.contains("the cluster is planned"))
 
-            try start("n4", at: "n4")
+            try cluster.start("n4")
             try await waitForNodes("n1", "n2", "n3", "n4", in: cluster)
             try await run("policy", "--pause", "1h", "--replace-after", "2s", in: cluster)
-            servers["n2"]!.signal(SIGKILL)
+            cluster.server("n2").signal(SIGKILL)
             try await eventually("the plan tells what waits") {
                 let text = try await run("plan", in: cluster).text
                 return text.contains("6 from n2") && text.contains("the planner is paused")
@@ -69,7 +65,7 @@ extension ProcessTests {
 
             // The name comes back at another address.
             try await run("policy", "--replace-after", "5s", in: cluster)
-            try start("n2", at: "n5")
+            try cluster.start("n2", options: ["--address", cluster.address("n5")])
             try await waitForNodes("n1", "n2", "n3", "n4", in: cluster)
             #expect(try map(cluster).nodes["n2"]?.port == cluster.port("n5"))
             let removed = try await run("node", "remove", "n3", in: cluster)
@@ -79,7 +75,7 @@ extension ProcessTests {
 
         @Test func aRunningClusterChangesItsModeInBothDirections() async throws {
             let first = [[1, 2], [1, 2], [1, 2]]
-            let cluster = try Cluster(nodes: 3, shards: first)
+            let cluster = try Cluster.minimal(nodes: 3, shards: first)
             try await cluster.waitReady()
             try await cluster.set("k", "v")
             #expect(try await run("plan", in: cluster).text.contains("2 replicas move: 2 to n3"))
@@ -102,7 +98,7 @@ extension ProcessTests {
         }
 
         @Test func anOldFileRaisesNoFalseAlarm() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
             try await cluster.waitReady()
             let old = cluster.directory.appendingPathComponent("old.json").path
             try FileManager.default.copyItem(atPath: cluster.mapPath, toPath: old)

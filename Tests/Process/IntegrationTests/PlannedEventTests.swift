@@ -1,6 +1,7 @@
 import Foundation
 import ShardKV
 import Synchronization
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -65,7 +66,7 @@ extension ProcessTests {
         }
 
         @Test func noPlannedEventFailsACall() async throws {
-            let cluster = try Cluster(
+            let cluster = try Cluster.minimal(
                 nodes: 5,
                 shards: [[1, 2], [2, 3], [3, 1], [1, 2], [2, 3], [3, 1]],
                 starts: false
@@ -105,7 +106,7 @@ extension ProcessTests {
         }
 
         @Test func aDryRunTellsWhatMovesAndChangesNothing() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2], [2, 3]])
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3]])
             try await cluster.waitReady()
             try await cluster.set("k", String(repeating: "v", count: 100_000))
             let before = try Data(contentsOf: URL(fileURLWithPath: cluster.mapPath))
@@ -116,7 +117,7 @@ extension ProcessTests {
         }
 
         @Test func thereIsAWayBack() async throws {
-            let cluster = try Cluster(nodes: 3, shards: [[1, 2], [2, 3]])
+            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3]])
             try await cluster.waitReady()
             try await cluster.set("k", "v")
             let map = cluster.mapPath
@@ -130,7 +131,7 @@ extension ProcessTests {
         }
 
         @Test func aChangeThatCanNotBeIsRefusedBeforeAnythingHappens() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1], [2]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1], [2]])
             try await cluster.waitReady()
             for (words, reason) in [
                 (["remove", "n7"], "there is no node n7"), (["add", "n2", "--address", "h:1"], "n2 is there already"),

@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 /// The tests of real processes, one after the other: they share two cores, and each is to see its own cluster only.

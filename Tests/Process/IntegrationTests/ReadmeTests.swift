@@ -1,4 +1,5 @@
 import ShardKV
+import TestCluster
 import Testing
 
 extension ProcessTests {

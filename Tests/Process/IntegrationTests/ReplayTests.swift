@@ -1,3 +1,4 @@
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -8,7 +9,7 @@ extension ProcessTests {
             var outputs: [String] = []
             for _ in 0..<2 {
                 let arguments = ["--seed", "1", "--histories", "8", "--jobs", "1", "--verbose"]
-                let result = try await RunningProcess(arguments, executable: Binary.simulate).finish()
+                let result = try await RunningProcess(arguments, executable: Binary.built("Simulate")).finish()
                 #expect(result.exitCode == 0, "\(result.text)")
                 outputs.append(result.text)
             }

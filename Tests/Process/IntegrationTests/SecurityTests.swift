@@ -1,5 +1,5 @@
 import Foundation
-import TestCertificates
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -14,7 +14,7 @@ extension ProcessTests {
 
             init() async throws {
                 certificates = try TestCertificates(["n1@127.0.0.1", "n2@127.0.0.1"])
-                cluster = try Cluster(nodes: 2, shards: [[1, 2], [2, 1]], starts: false)
+                cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]], starts: false)
             }
 
             /// - Parameter options: more of them, by the node's place.
@@ -203,7 +203,7 @@ extension ProcessTests {
         }
 
         @Test func otherMachinesNeedProofs() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
             let certificates = try TestCertificates(["n1@127.0.0.1"])
             let tls = ["--tls-certificate", certificates.certificate("n1"), "--tls-key", certificates.key("n1")]
             for options in [

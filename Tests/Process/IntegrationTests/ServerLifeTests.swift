@@ -1,5 +1,6 @@
 import Foundation
 import ShardKV
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -7,7 +8,7 @@ extension ProcessTests {
     @Suite(.serialized)
     struct ServerLifeTests {
         @Test func drainsAndExitsZeroOnTerm() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]])
             try await cluster.waitReady()
             cluster.server("n1").signal(SIGTERM)
             let ended = try await cluster.server("n1").finish()
@@ -17,7 +18,7 @@ extension ProcessTests {
         }
 
         @Test func refusesToStartWithOneClearLine() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
 
             func start(_ node: String, map: String) async throws -> Finished {
@@ -46,14 +47,14 @@ extension ProcessTests {
         }
 
         @Test func listensOnItsAddressOnly() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             #expect(canConnect("127.0.0.1", cluster.port("n1")))
             #expect(!canConnect("127.0.0.2", cluster.port("n1")))
         }
 
         @Test func hostNamesAndListenOverride() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
             let port = cluster.port("n1")
             let text = cluster.mapText([[1]]).replacingOccurrences(of: "127.0.0.1", with: "localhost")
             try Data(text.utf8).write(to: URL(fileURLWithPath: cluster.mapPath))
@@ -64,7 +65,7 @@ extension ProcessTests {
         }
 
         @Test func restartCopiesBeforeItServes() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2], [1, 2]])
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [1, 2]])
             try await cluster.waitReady()
             _ = try await cluster.shell((0..<200).map { "set key\($0) value\($0)" })
             cluster.server("n1").signal(SIGKILL)
@@ -76,7 +77,7 @@ extension ProcessTests {
         }
 
         @Test func memoryLimitRefusesSetsOnly() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], options: ["--max-memory", "8MiB"])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], options: ["--max-memory", "8MiB"])
             try await cluster.waitReady()
             let value = String(repeating: "x", count: 100_000)
             let lines = try await cluster.shell((0..<200).map { "set key\($0) \(value)" })
@@ -93,7 +94,7 @@ extension ProcessTests {
         }
 
         @Test func expiredValuesGiveTheirMemoryBack() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1], [1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1], [1]])
             try await cluster.waitReady()
             let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
             let value = [UInt8](repeating: 1, count: 1 << 20)
@@ -109,7 +110,7 @@ extension ProcessTests {
 
         /// R12: it would begin a second, empty cluster beside the running one, or act on old views.
         @Test(arguments: [false, true]) func aRegistryThatLostWritesStartsNoServer(hasBackup: Bool) async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
             let (files, path) = (FileManager.default, cluster.directory.path + "/registry")
             for node in cluster.nodes { try cluster.start(node, options: ["--registry", path]) }
             try await cluster.waitReady()
@@ -133,7 +134,7 @@ extension ProcessTests {
 
         /// A copy of the registry has no locks, as on another machine.
         @Test func aSecondProcessOfARunningNodeDoesNotStart() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
             let path = cluster.directory.path + "/registry"
             try cluster.start("n1", options: ["--registry", path])
             try await cluster.waitReady()
@@ -144,7 +145,7 @@ extension ProcessTests {
         }
 
         @Test func aSecretFromAFileStaysOutOfTheRegistry() async throws {
-            let cluster = try Cluster(nodes: 2, shards: [[1, 2]], starts: false)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
             func option(_ secret: String) throws -> [String] {
                 let file = cluster.directory.appendingPathComponent(UUID().uuidString)
                 try Data("\(secret)\n".utf8).write(to: file)

@@ -1,21 +1,20 @@
 import Foundation
 import ShardKV
 import ShardKVTesting
+import TestCluster
 import Testing
 
 extension Cluster {
     /// Three replicas of four shards, whose keys have tags. Each node is the primary of a shard.
     static func withTags() async throws -> Cluster {
         let shards = [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 3, 2]]
-        let cluster = try Cluster(nodes: 3, shards: shards, starts: false)
+        let cluster = try Cluster.minimal(nodes: 3, shards: shards, starts: false)
         let map = #"{"hashTags": true, "# + cluster.mapText(shards).dropFirst()
         try map.write(toFile: cluster.mapPath, atomically: true, encoding: .utf8)
         for node in cluster.nodes { try cluster.start(node) }
         try await cluster.waitReady()
         return cluster
     }
-
-    var url: String { "shardkv://" + nodes.map { "127.0.0.1:\(port($0))" }.joined(separator: ",") }
 
     func patientClient() throws -> ShardKVClient {
         var configuration = try ShardKVClient.Configuration(url: url)

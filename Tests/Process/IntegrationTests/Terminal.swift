@@ -1,6 +1,6 @@
-import ChildProcess
 import Foundation
 import Synchronization
+import TestCluster
 import Testing
 
 private final class Screen: Sendable {

@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -9,7 +10,7 @@ extension ProcessTests {
         private let historyPath: String
 
         init() async throws {
-            cluster = try Cluster(nodes: 1, shards: [[1]])
+            cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             historyPath = cluster.mapPath + ".history"
             try await cluster.waitReady()
         }

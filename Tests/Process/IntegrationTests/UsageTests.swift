@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 extension ProcessTests {
@@ -23,9 +24,7 @@ extension ProcessTests {
             "rolling-restart", "test-page",
         ])
         func scriptsHaveHelp(name: String) async throws {
-            let script = URL(filePath: #filePath).appending(path: "../../../..").standardized.appending(
-                path: "scripts/\(name).sh"
-            ).path
+            let script = Repository.file("scripts/\(name).sh").path
             let help = try await RunningProcess([script, "--help"], executable: "/bin/bash").finish()
             #expect(help.exitCode == 0 && help.errors.isEmpty && help.text.split(separator: "\n").count > 1, "\(help)")
         }
@@ -50,7 +49,7 @@ extension ProcessTests {
         }
 
         @Test func aReaderThatEndsEarlyIsNoError() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             #expect(try await run(#"head -c 5000000 /dev/zero | "$0" set large -"#, cluster).exitCode == 0)
             for command in [
@@ -66,7 +65,7 @@ extension ProcessTests {
         }
 
         @Test func closedAndFullStreamsAreErrors() async throws {
-            let cluster = try Cluster(nodes: 1, shards: [[1]])
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
             #expect(try await run(#""$0" set k v <&- >&- 2>&-"#, cluster).exitCode == 0, "it needs none of them")
             #expect(try await run(#""$0" get k 2>&-"#, cluster).text == "v")

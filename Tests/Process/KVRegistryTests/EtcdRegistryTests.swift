@@ -1,6 +1,7 @@
 import Foundation
 import NIOCore
 import Synchronization
+import TestCluster
 import Testing
 
 @testable import KVRegistry
@@ -8,13 +9,13 @@ import Testing
 /// A real etcd, and what may become of it.
 @Suite(.serialized) struct EtcdRegistryTests {
     @Test func aStoppedEtcdIsWaitedFor() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let registry = try server.registry()
         try await registry.put("a", "1")
         var changes = try server.registry().changes(since: 0).makeAsyncIterator()
         #expect(await changes.next()?.entries.map(\.key) == ["a"])
 
-        server.stop()
+        await server.stop(by: SIGTERM)
         let error = await #expect(throws: RegistryError.self) { try await registry.replace([change("a", 1, "2")]) }
         // A refused connection is certain.
         #expect(error?.isRetryable == true && error?.isInDoubt == false)
@@ -38,7 +39,7 @@ import Testing
     }
 
     @Test func aMemberThatHangsIsLeftOut() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let (socket, port) = try listen()
         defer { close(socket) }
         let dead = try freePorts(1)[0]
@@ -52,7 +53,7 @@ import Testing
     }
 
     @Test func aWriteWhoseAnswerIsLostIsNoConflict() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let relay = try Relay(to: server.port)
         defer { relay.close() }
         let address = try EtcdAddress("etcd://127.0.0.1:\(relay.port),127.0.0.1:\(relay.port)/test")
@@ -63,7 +64,7 @@ import Testing
     }
 
     @Test func requestsShareAConnection() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let relay = try Relay(to: server.port)
         defer { relay.close() }
         let registry = EtcdRegistry(try EtcdAddress("etcd://127.0.0.1:\(relay.port)/test"))
@@ -73,7 +74,7 @@ import Testing
     }
 
     @Test func aSlowEtcdIsGivenMoreTime() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let relay = try Relay(to: server.port)
         defer { relay.close() }
         let registry = EtcdRegistry(try EtcdAddress("etcd://127.0.0.1:\(relay.port)/test"), timeout: .seconds(60))
@@ -116,7 +117,7 @@ import Testing
     }
 
     @Test func allEntriesAreReadOnce() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let (writer, value) = (try server.registry(), String(repeating: "x", count: 1000))
         _ = try await writer.replace((0..<1000).map { change("shard/\($0)", 0, value) })
         let relay = try Relay(to: server.port)
@@ -134,7 +135,7 @@ import Testing
     }
 
     @Test func aWatchThatDiesInSilenceIsReplaced() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let relay = try Relay(to: server.port)
         defer { relay.close() }
         let registry = EtcdRegistry(try EtcdAddress("etcd://127.0.0.1:\(relay.port)/test"))
@@ -146,7 +147,7 @@ import Testing
     }
 
     @Test func aDeletedKeyIsNoticed() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let registry = try server.registry()
         for key in ["a", "b"] { try await registry.put(key, "1") }
         let changes = registry.changes(since: 0)
@@ -157,7 +158,7 @@ import Testing
     }
 
     @Test func aFullEtcdIsNotHealthy() async throws {
-        let server = try await EtcdServer(options: ["--quota-backend-bytes", "1000000"])
+        let server = try await Etcd.quick(options: ["--quota-backend-bytes", "1000000"])
         let registry = try server.registry()
         try await registry.put("a", "1")
         let before = try await registry.call("/v3/kv/range", registry.messages.localRead).answer.revision
@@ -172,8 +173,8 @@ import Testing
     }
 
     @Test func aStartWaitsForEtcd() async throws {
-        let server = try await EtcdServer()
-        server.stop()
+        let server = try await Etcd.quick()
+        await server.stop(by: SIGTERM)
         let registry = try server.registry()
         let reasons = Mutex<[String]>([])
         registry.waitWhileUnavailable { error in reasons.withLock { $0.append(error.message) } }
@@ -188,18 +189,18 @@ import Testing
     }
 
     @Test func aBackupIsNoticedBeforeItIsChanged() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let (reader, writer) = (try server.registry(), try server.registry())
         for step in 1...3 { try await writer.put("shard/1", "\(step)") }
-        server.stop()
-        let backup = server.data + ".backup"
-        try FileManager.default.copyItem(atPath: server.data, toPath: backup)
+        await server.stop(by: SIGTERM)
+        let backup = server.dataPath() + ".backup"
+        try FileManager.default.copyItem(atPath: server.dataPath(), toPath: backup)
         try await server.start()
         for step in 4...6 { try await writer.put("shard/1", "\(step)") }
         let known = try await reader.read()
-        server.stop()
-        try FileManager.default.removeItem(atPath: server.data)
-        try FileManager.default.moveItem(atPath: backup, toPath: server.data)
+        await server.stop(by: SIGTERM)
+        try FileManager.default.removeItem(atPath: server.dataPath())
+        try FileManager.default.moveItem(atPath: backup, toPath: server.dataPath())
         try await server.start()
 
         let read = await #expect(throws: RegistryError.self) { try await reader.read() }
@@ -219,7 +220,7 @@ import Testing
     }
 
     @Test func aCompactedHistoryIsReadAsItIs() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let registry = try server.registry()
         for step in 1...20 { try await registry.put("k\(step % 3)", "\(step)") }
         let last = try await registry.read()
@@ -229,14 +230,14 @@ import Testing
     }
 
     @Test func clustersWithOtherPrefixesShareAnEtcd() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         for prefix in ["a", "a0", "ab", "a/b"] { try await server.registry(prefix).put("key", prefix) }
         #expect(try await server.registry("a").values() == ["key": "a", "b/key": "a/b"])
         #expect(try await server.registry("ab").values() == ["key": "ab"])
     }
 
     @Test func whatIsTooLargeIsRefusedForGood() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let registry = try server.registry()
         let error = await #expect(throws: RegistryError.self) {
             try await registry.replace([change("map", 0, String(repeating: "x", count: 2_000_000))])

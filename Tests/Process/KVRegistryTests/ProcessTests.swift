@@ -1,14 +1,14 @@
-import ChildProcess
 import Foundation
 import KVRegistry
+import TestCluster
 import Testing
 
 /// Several processes beside each other, which are killed and stopped.
 @Suite(.serialized) struct ProcessTests {
     private let folder = TemporaryFolder()
 
-    private func start(_ registry: String, _ node: String, process: Int, steps: Int = .max) throws -> RunningProgram {
-        try RunningProgram(RunningProgram.worker, [registry, node, "\(process)", "\(steps)"])
+    private func start(_ registry: String, _ node: String, process: Int, steps: Int = .max) throws -> RunningProcess {
+        try RunningProcess([registry, node, "\(process)", "\(steps)"], executable: Binary.built("RegistryWorker"))
     }
 
     @Test func theKernelTellsWhoHasEnded() async throws {
@@ -16,7 +16,7 @@ import Testing
         let (one, two) = (try start(folder.path, "n1", process: 1), try start(folder.path, "n2", process: 2))
         try await eventually("both work") { !one.text.isEmpty && !two.text.isEmpty }
         #expect(await registry.ended([1, 2, 3]) == [])
-        one.process.end()
+        one.end()
         #expect(await registry.ended([1, 2, 3]) == [1])
         // The next process of that name takes its place, and it is known that the first one has ended.
         try await registry.begin(process: 3, node: "n1")
@@ -30,7 +30,7 @@ import Testing
         let error = await #expect(throws: RegistryError.self) { try await registry.begin(process: 2, node: "n1") }
         #expect(error?.reason == .nodeIsRunning)
         #expect(
-            error?.message.hasPrefix("node n1 is running already, as process \(one.process.identifier);") == true
+            error?.message.hasPrefix("node n1 is running already, as process \(one.identifier);") == true
         )
     }
 
@@ -38,10 +38,10 @@ import Testing
         let workers = try (1...3).map { try start(folder.path, "n\($0)", process: $0) }
         try await eventually("all work") { workers.allSatisfy { !$0.text.isEmpty } }
         for _ in 0..<50 {
-            workers[0].process.signal(SIGSTOP)
+            workers[0].signal(SIGSTOP)
             let lines = workers[1].text.count
             try await eventually("the others go on") { workers[1].text.count > lines }
-            workers[0].process.signal(SIGCONT)
+            workers[0].signal(SIGCONT)
             try await Task.sleep(for: .milliseconds(.random(in: 0...3)))
         }
     }
@@ -52,12 +52,12 @@ import Testing
         for process in 5..<40 {
             try await Task.sleep(for: .milliseconds(.random(in: 0...60)))
             let index = process % 4
-            workers[index].process.end()
+            workers[index].end()
             output += workers[index].text
             workers[index] = try start(folder.path, "n\(index + 1)", process: process)
         }
         for worker in workers {
-            worker.process.end()
+            worker.end()
             output += worker.text
         }
         // A process that is killed may have written and not said so.
@@ -65,11 +65,11 @@ import Testing
     }
 
     @Test func stepsInEtcdAreOneSequence() async throws {
-        let server = try await EtcdServer()
+        let server = try await Etcd.quick()
         let workers = try (1...4).map { try start("etcd://\(server.address)/test", "n\($0)", process: $0, steps: 100) }
         var output = ""
         for worker in workers {
-            await worker.process.wait(seconds: 600)
+            await worker.wait(seconds: 600)
             output += worker.text
         }
         // An answer that took too long is lost.

@@ -1,4 +1,5 @@
 import KVRegistry
+import TestCluster
 import Testing
 
 /// What every registry does.
@@ -8,12 +9,12 @@ import Testing
     /// A registry that two processes use.
     private final class Shared {
         private let folder = TemporaryFolder()
-        private let server: EtcdServer?
+        private let server: Etcd?
         let one: any Registry
         let other: any Registry
 
         init(_ kind: Kind) async throws {
-            server = kind == .etcd ? try await EtcdServer() : nil
+            server = kind == .etcd ? try await Etcd.quick() : nil
             let (server, path) = (server, folder.path)
             func open() throws -> any Registry {
                 try server?.registry() ?? DirectoryRegistry(path: path)

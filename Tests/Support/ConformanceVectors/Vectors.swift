@@ -1,12 +1,12 @@
 import Foundation
+internal import TestCluster
 
 /// The files of proto/conformance, which the tests of every client read.
 package enum Vectors {
     package static func load<File: Decodable>(_ name: String) throws -> File {
-        let root = URL(filePath: #filePath).appending(path: "../../../..").standardized
         let decoder = JSONDecoder()
         decoder.keyDecodingStrategy = .convertFromSnakeCase
-        return try decoder.decode(File.self, from: Data(contentsOf: root.appending(path: "proto/conformance/\(name)")))
+        return try decoder.decode(File.self, from: Data(contentsOf: Repository.file("proto/conformance/\(name)")))
     }
 }
 

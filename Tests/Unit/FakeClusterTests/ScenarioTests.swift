@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 @testable import FakeCluster
@@ -6,8 +7,7 @@ import Testing
 /// The scenarios that every client must pass, with `shardkv shell` as the client.
 @Suite(.serialized)
 struct ScenarioTests {
-    private static let folder = URL(filePath: #filePath).appending(path: "../../../..").standardized
-        .appending(path: "proto/conformance/scenarios")
+    private static let folder = Repository.file("proto/conformance/scenarios")
 
     static let files: [String] = {
         let files = (try? FileManager.default.contentsOfDirectory(atPath: folder.path)) ?? []

@@ -1,6 +1,7 @@
 import Foundation
 import KVDiskLog
 import SimulatedDisk
+import TestCluster
 import Testing
 
 /// Random lives of a node on a simulated disk. SHARDKV_SIMULATIONS=N makes the tests longer.
@@ -54,8 +55,7 @@ import Testing
     }
 
     @Test func everyRuleIsDocumented() throws {
-        let path = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../../../docs/log.md")
-        let text = try String(contentsOf: path, encoding: .utf8)
+        let text = try Repository.text(of: "docs/log.md")
         for rule in LogAblation.allCases { #expect(text.contains("- `\(rule.rawValue)`: ")) }
     }
 }

@@ -1,8 +1,8 @@
 import COpenSSL
 import Foundation
-@testable import KVSecurity
-import TestCertificates
+import TestCluster
 import Testing
+@testable import KVSecurity
 
 @Suite(.serialized)
 struct TLSSessionTests {

@@ -1,11 +1,11 @@
 import Foundation
 import KVSharding
+import TestCluster
 import Testing
 
 /// The maps that come with the project are part of its interface: documents and scripts name them.
 @Suite struct ShardMapsFolderTests {
-    static let folder = URL(filePath: #filePath).appending(path: "../../../..").standardized
-        .appending(path: "shardmaps")
+    static let folder = Repository.file("shardmaps")
 
     private func load(_ name: String) throws -> ShardMap {
         try ShardMap(path: Self.folder.appending(path: name + ".json").path)

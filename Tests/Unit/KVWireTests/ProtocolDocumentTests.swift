@@ -1,6 +1,7 @@
 import CKeyValueProto
 import Foundation
 import KVCore
+import TestCluster
 import Testing
 
 @testable import KVWire
@@ -54,8 +55,7 @@ struct ProtocolDocumentTests {
     }
 
     private static func document() throws -> String {
-        let root = URL(filePath: #filePath).appending(path: "../../../..").standardized
-        return try String(contentsOf: root.appending(path: "proto/PROTOCOL.md"), encoding: .utf8)
+        try Repository.text(of: "proto/PROTOCOL.md")
     }
 
     /// What the document says that the client (`C`) or the server (`S`) sends.

@@ -2,6 +2,7 @@ import Foundation
 import KVNode
 import KVWire
 import ShardKVServer
+import TestCluster
 import Testing
 
 /// For each fault of the network, the first line names the faulty node or both ends of the broken link, and no line
@@ -10,8 +11,7 @@ import Testing
     private let waits = "shard 1: n1 waits for n2 and n3: check the network between them"
 
     @Test func theManualListsAllKindsInTheirOrder() throws {
-        let manual = URL(filePath: #filePath).appending(path: "../../../../docs/operations.md").standardized
-        let text = try String(contentsOf: manual, encoding: .utf8)
+        let text = try Repository.text(of: "docs/operations.md")
         let table = text.split(separator: "\n", omittingEmptySubsequences: false).drop { $0 != "| kind | meaning |" }
         let kinds = table.dropFirst(2).prefix { !$0.isEmpty }.map { String($0.split(separator: "`")[1]) }
         #expect(kinds == Problem.Kind.allCases.map(\.rawValue))

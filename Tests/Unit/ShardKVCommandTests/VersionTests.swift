@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 @testable import ShardKVCommand
@@ -6,8 +7,7 @@ import Testing
 /// There is one version number, which the program, the package, the changelog and the clients show.
 @Suite struct VersionTests {
     private func text(_ path: String) throws -> String {
-        let root = URL(filePath: #filePath).appending(path: "../../../..").standardized
-        return try String(contentsOf: root.appending(path: path), encoding: .utf8)
+        try Repository.text(of: path)
     }
 
     @Test func theChangelogBeginsWithIt() throws {

@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 struct ReadmeTextTests {

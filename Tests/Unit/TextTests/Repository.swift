@@ -1,9 +1,8 @@
 import Foundation
+import TestCluster
 
 /// The texts of this repository that people write.
-enum Repository {
-    static let root = URL(fileURLWithPath: #filePath).appending(path: "../../../..").standardized
-
+extension Repository {
     private static let folders = [
         "Benchmarks", "Sources", "Tests", "Tools", "clients", "docs", "examples", "packaging", "proto", "scripts",
     ]

@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 /// The rules of replication have numbers, which code names where it follows them.

@@ -1,4 +1,5 @@
 import Foundation
+import TestCluster
 import Testing
 
 /// One vocabulary, that of the field: docs/glossary.md.

@@ -1,5 +1,6 @@
 internal import KVHistory
 internal import KVSharding
+internal import TestCluster
 
 /// One cluster on machines of its own, and the faults that it gets, one after the other. The seed decides all of it.
 struct NetworkPlan {
@@ -76,8 +77,8 @@ struct NetworkFault: CustomStringConvertible {
         case machineDies = "machine-dies"
     }
 
-    static let nodePort = 9000
-    static let etcdPort = 2379
+    static let nodePort = Cluster.standardPort
+    static let etcdPort = Etcd.standardPort
 
     let kind: Kind
     let node: String

@@ -2,6 +2,7 @@ internal import Foundation
 internal import KVHistory
 internal import KVSharding
 internal import ShardKV
+internal import TestCluster
 
 /// The life of one cluster: its start, its runs with one fault each, the loss of a machine, and the check of all calls.
 final class NetworkSession: Sendable {

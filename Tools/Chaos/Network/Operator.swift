@@ -1,6 +1,6 @@
-internal import ChildProcess
 internal import Foundation
 internal import Synchronization
+internal import TestCluster
 
 /// What `shardkv status` printed about the cluster.
 struct StatusText {
@@ -47,7 +47,7 @@ final class Operator: Sendable {
     private let recorder: Recorder
     private let hasChangedMap = Atomic(false)
     /// Commands that change the map wait until the shards have moved, so the operator leaves them running.
-    private let running = Mutex<[Child]>([])
+    private let running = Mutex<[RunningProcess]>([])
 
     init(_ cluster: HostedCluster, _ recorder: Recorder) {
         self.cluster = cluster
@@ -57,7 +57,7 @@ final class Operator: Sendable {
     func look() async throws -> StatusText {
         let status = try cluster.command(["status"])
         await status.wait()
-        let text = StatusText(status.output)
+        let text = StatusText(status.text)
         recorder.note("status: \(text.lines.joined(separator: " / "))")
         return text
     }
@@ -92,7 +92,7 @@ final class Operator: Sendable {
         }
     }
 
-    private func start(_ words: [String]) throws -> Child {
+    private func start(_ words: [String]) throws -> RunningProcess {
         recorder.note("the operator runs: shardkv \(words.joined(separator: " "))")
         recorder.count(NetworkReport.commands)
         return try cluster.command(words)

@@ -2,7 +2,7 @@ import Glibc
 import KVSecurity
 import KVWire
 import Synchronization
-import TestCertificates
+import TestCluster
 import Testing
 
 @testable import KVEventLoop

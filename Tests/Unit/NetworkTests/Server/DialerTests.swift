@@ -4,7 +4,7 @@ import KVSecurity
 import KVWire
 import Logging
 import Synchronization
-import TestCertificates
+import TestCluster
 import Testing
 
 @testable import KVEventLoop

@@ -4,7 +4,7 @@ import KVWire
 import Logging
 import NIOPosix
 import Synchronization
-import TestCertificates
+import TestCluster
 import Testing
 
 @testable import KVEventLoop

@@ -1,6 +1,6 @@
 import Glibc
 import KVSecurity
-import TestCertificates
+import TestCluster
 import Testing
 
 @testable import KVEventLoop

@@ -1,4 +1,3 @@
-internal import ChildProcess
 package import Foundation
 
 /// An authority of the test's own, and certificates of it, made by `scripts/make-certificates.sh`.
@@ -15,8 +14,7 @@ package final class TestCertificates: Sendable {
 
     /// Makes certificates in place of those that are there.
     package func make(_ names: [String], days: Int = 30) throws {
-        let script = URL(fileURLWithPath: #filePath).appendingPathComponent("../../../../scripts/make-certificates.sh")
-        try run([script.standardizedFileURL.path, "--days", "\(days)", directory.path] + names)
+        try run([Repository.file("scripts/make-certificates.sh").path, "--days", "\(days)", directory.path] + names)
     }
 
     /// Replaces a certificate by one that a client cannot use, as public authorities issue them.
@@ -54,6 +52,11 @@ package final class TestCertificates: Sendable {
         let child = try Child(command, log: URL(filePath: "/dev/null"))
         child.join()
         guard child.hasSucceeded else { throw CocoaError(.executableLoad) }
+    }
+
+    /// The options with which `shardkv` trusts this authority for etcd, and shows the certificate of `name` to it.
+    package func etcdOptions(as name: String) -> [String] {
+        ["--etcd-ca", authority, "--etcd-certificate", certificate(name), "--etcd-key", key(name)]
     }
 
     package var authority: String { directory.appendingPathComponent("ca.pem").path }

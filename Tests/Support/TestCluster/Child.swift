@@ -45,7 +45,7 @@ package final class Child: Sendable {
             var identifier: pid_t = 0
             let code = posix_spawnp(&identifier, command[0], &actions, &attributes, words, settings)
             if code != 0 {
-                throw StartError(description: "can't start \(command[0]): \(String(cString: strerror(code)))")
+                throw HarnessError("can't start \(command[0]): \(String(cString: strerror(code)))")
             }
             living.insert(identifier)
             return identifier
@@ -119,7 +119,7 @@ package final class Child: Sendable {
     private static func closeOtherFiles(_ actions: inout posix_spawn_file_actions_t) throws {
         typealias CloseFrom = @convention(c) (UnsafeMutablePointer<posix_spawn_file_actions_t>, Int32) -> Int32
         guard let symbol = dlsym(nil, "posix_spawn_file_actions_addclosefrom_np") else {
-            throw StartError(description: "the tests need glibc 2.34 or later")
+            throw HarnessError("the tests need glibc 2.34 or later")
         }
         _ = unsafeBitCast(symbol, to: CloseFrom.self)(&actions, 3)
     }
@@ -134,8 +134,4 @@ package final class Child: Sendable {
         posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF))
         return attributes
     }
-}
-
-private struct StartError: Error, CustomStringConvertible {
-    let description: String
 }

@@ -1,10 +1,9 @@
-internal import ChildProcess
-internal import Foundation
+package import Foundation
 
 /// The machines of one cluster. Each is a network namespace, and all are connected to a switch that can drop packets.
 /// This process and the clients in it are one more machine. Needs root, `ip` and `nft`.
-final class Hosts: Sendable {
-    static let clients = "clients"
+package final class Hosts: Sendable {
+    package static let clients = "clients"
 
     let addresses: [String: String]
     /// For each machine and for the switch, a process that keeps its namespace alive.
@@ -12,7 +11,7 @@ final class Hosts: Sendable {
     private let log: URL
 
     /// - Parameter subnet: from 0 to 255; clusters that run at the same time need different ones.
-    init(_ names: [String], subnet: Int, directory: URL) async throws {
+    package init(_ names: [String], subnet: Int, directory: URL) async throws {
         let log = directory.appending(path: "network.log")
         self.log = log
         let machines = names + [Self.clients]
@@ -26,7 +25,7 @@ final class Hosts: Sendable {
             while Self.namespace(of: holder.identifier) == Self.namespace(of: getpid()) {
                 try await Task.sleep(for: .milliseconds(5))
             }
-            guard holder.isRunning else { throw ChaosError("can't make a network namespace: \(holder.output)") }
+            guard holder.isRunning else { throw HarnessError("can't make a network namespace: \(holder.output)") }
         }
         var commands = ["ip link add switch type bridge", "ip link set switch up"]
         for name in machines {
@@ -51,7 +50,7 @@ final class Hosts: Sendable {
     }
 
     /// From now on the switch drops these packets, and no others. Their sender gets no error.
-    func drop(_ packets: [Packets]) async throws {
+    package func drop(_ packets: [Packets]) async throws {
         let rules = packets.map { packets in
             let (from, to) = (set(packets.from), set(packets.to))
             return "add rule bridge faults cuts ip saddr \(from) ip daddr \(to) \(packets.condition) drop"
@@ -67,7 +66,7 @@ final class Hosts: Sendable {
     private func run(_ commands: [String], on name: String) async throws {
         let shell = try Child(enter(name) + ["sh", "-ec", commands.joined(separator: "\n")], log: log)
         await shell.wait()
-        guard shell.hasSucceeded else { throw ChaosError("can't set up the network of \(name): \(shell.output)") }
+        guard shell.hasSucceeded else { throw HarnessError("can't set up the network of \(name): \(shell.output)") }
     }
 
     private static func namespace(of process: pid_t) -> String? {
@@ -76,9 +75,15 @@ final class Hosts: Sendable {
 }
 
 /// The packets from some machines to others.
-struct Packets {
+package struct Packets {
     var from: [String]
     var to: [String]
-    /// In the language of `nft`; empty = all packets.
-    var condition = ""
+    var condition: String
+
+    /// - Parameter condition: in the language of `nft`; empty = all packets.
+    package init(from: [String], to: [String], condition: String = "") {
+        self.from = from
+        self.to = to
+        self.condition = condition
+    }
 }

@@ -1,0 +1,167 @@
+package import Foundation
+internal import Synchronization
+
+/// A real etcd. Its members keep their ports and their data when they restart, and are killed with this object.
+package final class Etcd: Sendable {
+    private struct Member {
+        var name: String
+        var host: String
+        var clientPort: Int
+        var peerPort: Int
+        /// A second port for clients, always without TLS, through which tests watch etcd.
+        var observerPort: Int
+    }
+
+    /// The client port of a member that has a machine of its own.
+    package static let standardPort = 2379
+
+    private let members: [Member]
+    private let hosts: Hosts?
+    private let certificates: TestCertificates?
+    private let options: [String]
+    private let launcher: Cluster.Launcher
+    private let folder: Folder
+    private let processes = Mutex<[String: RunningProcess]>([:])
+
+    /// Chooses the ports, and starts nothing.
+    /// - Parameters:
+    ///   - hosts: each member runs on the machine of its name; nil = all listen on free ports of 127.0.0.1.
+    ///   - certificates: each member shows the certificate of its name, and requires one of clients; nil = no TLS.
+    ///   - options: more options of etcd.
+    ///   - directory: for data and logs; nil = a temporary one.
+    package init(
+        members names: [String] = ["etcd"],
+        hosts: Hosts? = nil,
+        certificates: TestCertificates? = nil,
+        options: [String] = [],
+        launcher: @escaping Cluster.Launcher = { _ in [] },
+        directory: URL? = nil
+    ) throws {
+        members = try names.map { name in
+            let ports = hosts == nil ? try freePorts(3) : [Self.standardPort, 2380, 2381]
+            let host = hosts?.addresses[name] ?? "127.0.0.1"
+            return Member(name: name, host: host, clientPort: ports[0], peerPort: ports[1], observerPort: ports[2])
+        }
+        self.hosts = hosts
+        self.certificates = certificates
+        // A single member has no peer to wait for, and elects itself sooner with these times.
+        self.options = (names.count == 1 ? ["--heartbeat-interval", "40", "--election-timeout", "200"] : []) + options
+        self.launcher = launcher
+        folder = try Folder(directory)
+    }
+
+    deinit { processes.withLock { $0 = [:] } }
+
+    /// Starts an etcd with one member, and returns when it serves.
+    package static func started(certificates: TestCertificates? = nil, options: [String] = []) async throws -> Etcd {
+        let etcd = try Etcd(certificates: certificates, options: options)
+        try await etcd.start()
+        return etcd
+    }
+
+    package var names: [String] { members.map(\.name) }
+    /// The client port of the first member.
+    package var port: Int { members[0].clientPort }
+    /// The value for `--registry`.
+    package var location: String { location(at: \.clientPort) }
+    /// The same registry through ports without TLS.
+    package var observerLocation: String { location(at: \.observerPort) }
+    /// The members that exited though they were not stopped.
+    package var died: [String] { processes.withLock { $0 }.filter { !$0.value.isRunning }.keys.sorted() }
+
+    package func dataPath(_ member: String = "etcd") -> String { folder.url.appending(path: "etcd-\(member)").path }
+
+    /// Starts all members, and returns when they have a leader.
+    package func start() async throws {
+        for name in names { try launch(name) }
+        _ = try await leader()
+    }
+
+    /// Starts one member, and does not wait for it.
+    package func launch(_ name: String) throws {
+        let member = members.first { $0.name == name }!
+        func peer(_ member: Member) -> String { "http://\(member.host):\(member.peerPort)" }
+        let client = "\(certificates == nil ? "http" : "https")://\(member.host):\(member.clientPort)"
+        var words = ["--name", name, "--data-dir", dataPath(name), "--pre-vote", "--advertise-client-urls", client]
+        words += ["--listen-client-urls", "\(client),http://\(member.host):\(member.observerPort)"]
+        words += ["--listen-peer-urls", peer(member), "--initial-advertise-peer-urls", peer(member)]
+        words += ["--initial-cluster", members.map { "\($0.name)=\(peer($0))" }.joined(separator: ",")]
+        if let certificates {
+            words += ["--cert-file", certificates.certificate(name), "--key-file", certificates.key(name)]
+            words += ["--client-cert-auth", "--trusted-ca-file", certificates.authority]
+        }
+        let process = try RunningProcess(
+            words + options,
+            executable: Binary.provided("etcd"),
+            by: launcher("etcd-\(name)") + (hosts?.enter(name) ?? []),
+            log: folder.newLog("etcd-\(name)")
+        )
+        processes.withLock { $0[name] = process }
+    }
+
+    /// Sends a signal to all members.
+    package func signal(_ number: Int32) { for process in processes.withLock({ $0 }).values { process.signal(number) } }
+
+    /// Returns when the members have exited.
+    /// - Parameter member: nil = all of them.
+    package func stop(_ member: String? = nil, by signal: Int32 = SIGKILL) async {
+        for name in member.map({ [$0] }) ?? names {
+            let process = processes.withLock { $0.removeValue(forKey: name) }
+            process?.signal(signal)
+            await process?.wait()
+        }
+    }
+
+    /// Waits until all members name the same leader, and returns its name.
+    package func leader() async throws -> String {
+        var leader: String?
+        try await eventually("etcd has a leader", within: 120) {
+            if let process = processes.withLock({ $0 }).values.first(where: { !$0.isRunning }) {
+                throw HarnessError("etcd exited: \(process.errors)")
+            }
+            var (votes, names) = (Set<String?>(), [String?: String]())
+            for member in members {
+                guard let status = await status(of: member) else { return false }
+                votes.insert(status.leader)
+                names[status.header.memberId] = member.name
+            }
+            leader = votes.count == 1 ? names[votes.first!] : nil
+            return leader != nil
+        }
+        return leader!
+    }
+
+    /// Discards all revisions but the newest, so that a watch that is behind cannot continue.
+    /// - Returns: false = etcd refused, as it does if nothing was written since the last compaction.
+    package func compact() async -> Bool {
+        guard let revision = await status(of: members[0])?.header.revision else { return false }
+        return await call("kv/compaction", #"{"revision": "\#(revision)"}"#, at: members[0]) != nil
+    }
+
+    private struct Status: Decodable {
+        struct Header: Decodable {
+            var memberId: String
+            var revision: String?
+        }
+
+        var header: Header
+        var leader: String?
+    }
+
+    private func status(of member: Member) async -> Status? {
+        guard let body = await call("maintenance/status", "{}", at: member)?.drop(while: { $0 != "{" }) else {
+            return nil
+        }
+        let decoder = JSONDecoder()
+        decoder.keyDecodingStrategy = .convertFromSnakeCase
+        return try? decoder.decode(Status.self, from: Data(body.utf8))
+    }
+
+    private func call(_ method: String, _ body: String, at member: Member) async -> String? {
+        await http("POST /v3/\(method)", body: body, host: member.host, port: member.observerPort)
+    }
+
+    private func location(at port: (Member) -> Int) -> String {
+        "etcd://" + members.map { "\($0.host):\(port($0))" }.joined(separator: ",")
+    }
+}
