@@ -6,11 +6,11 @@
 #   scripts/chaos.sh --network [--runs N] [--fault KIND] [--seed S] [--jobs J] [--result PAGE] [--output DIRECTORY]
 #
 # Starts the servers of a small cluster, with a proxy before each, and 20 callers of the Swift client that get, set,
-# delete, compare and set, and increment. For N seconds it kills, ends, stops and restarts servers, cuts and slows the
-# ways between them, moves their clocks, and changes the shard map. Then every node has to serve again, and the whole
-# history has to be linearizable (docs/testing.md). It makes K histories, J at a time, with the seeds from S on. The
-# seed decides what is done, and when. With an odd seed the clients send Sets to all replicas; with a multiple of 3 the
-# servers have two threads.
+# delete, compare and set, and increment. Others transfer between accounts, take a lock, scan and watch. For N seconds
+# it kills, ends, stops and restarts servers, cuts and slows the links between them, moves their clocks, and changes the
+# shard map. Then every node has to serve again, and the whole history has to be linearizable (docs/testing.md). It
+# makes K histories, J at a time, with the seeds from S on. The seed decides what is done, and when. With an odd seed
+# the clients send Sets to all replicas; with a multiple of 3 the servers have two threads.
 #
 # --etcd   The registry is a real etcd, which is stopped, killed and compacted.
 # --disks  All writes are durable. Disks fill up, and power cuts drop what was not flushed: one of all nodes for every

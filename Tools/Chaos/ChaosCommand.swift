@@ -37,7 +37,7 @@ struct ChaosCommand: AsyncParsableCommand {
     @Flag(help: "The servers write durably to disks, which fill up and lose their power.")
     var disks = false
 
-    @Flag(help: "With --disks: writes do not wait for their flush, so the check has to find losses.")
+    @Flag(help: "With --disks: the level is `logged`, so the check has to find losses.")
     var notDurable = false
 
     @Flag(help: "With --disks: flushes of the log do nothing, so the check has to find losses.")
@@ -135,7 +135,7 @@ struct ChaosCommand: AsyncParsableCommand {
     }
 
     private func makeSetup(in directory: URL) async throws -> Setup {
-        let durability = disks ? ["--durability", notDurable ? "logged" : "durable"] : []
+        let durability = notDurable ? ["--durability", "logged"] : []
         return Setup(
             binary: binary,
             library: try await Binary.library(from: Repository.file("Tools/ChaosPreload/machine.c"), in: directory),

@@ -1,5 +1,6 @@
 internal import Foundation
 internal import KVHistory
+internal import KVSharding
 
 /// The result of a run.
 struct ChaosReport {
@@ -10,18 +11,28 @@ struct ChaosReport {
     /// What the cluster did not do: become ready, stay alive.
     let failures: [String]
     let violations: [Violation]
+    let observations: Observations
+    /// The violations of the promises about transactions, locks, scans and watches.
+    let brokenPromises: [String]
     /// Reads that the check left out.
     let doubtfulReads: Int
     /// The longest time without a success, in milliseconds.
     let gaps: (reads: Int, writes: Int)
     private let notes: [String]
 
-    init(scenario: Scenario, recorder: Recorder, crashes: [Span], failures: [String]) {
+    init(scenario: Scenario, map: ShardMap, recorder: Recorder, crashes: [Span], failures: [String]) {
         self.scenario = scenario
         var history = recorder.history
         self.history = history
         let load = recorder.load
         gaps = (history.longestGap(ofWrites: false, in: load), history.longestGap(ofWrites: true, in: load))
+        let losses = { [all = history.losses] (key: [UInt8]) in all.filter { $0.shard == map.shard(ofKey: key) } }
+        var observations = recorder.observations
+        observations.lockLosses =
+            losses(LockOwner.key).filter { $0.remains != .all }.map(\.span) + recorder.crashesWithWrongClock
+        self.observations = observations
+        brokenPromises = observations.violations(history.operations, losses: losses)
+        history.operations += observations.watchedReads(history.operations, losses: losses)
         doubtfulReads = scenario.mode.hasDisks ? history.removeDoubtfulReads(crashes: crashes) : 0
         counts = recorder.counts
         notes = recorder.notes
@@ -29,11 +40,14 @@ struct ChaosReport {
         violations = history.violations()
     }
 
-    var problems: [String] { failures.map { "FAILURE \($0)" } + violations.map { "VIOLATION \($0)" } }
+    var problems: [String] {
+        failures.map { "FAILURE \($0)" } + (violations.map(\.description) + brokenPromises).map { "VIOLATION \($0)" }
+    }
 
     /// Writes everything that is known of the run to files.
     func write(to directory: URL) throws {
-        let keys = Set(violations.map(\.operation.key)).sorted { $0.lexicographicallyPrecedes($1) }
+        let suspects = brokenPromises.isEmpty ? violations.map(\.operation) : history.operations
+        let keys = Set(suspects.map(\.key)).sorted { $0.lexicographicallyPrecedes($1) }
         let losses = history.losses.map { "\($0)" }
         for (name, lines) in [
             ("problems.txt", problems), ("schedule.txt", scenario.lines), ("faults.txt", notes),
@@ -64,6 +78,10 @@ struct ChaosTotals {
             ("unknown writes", writes.count { $0.outcome == .unknown }),
             ("failed reads", failedReads),
             ("unchecked reads", report.doubtfulReads),
+            ("audits", report.observations.audits.count),
+            ("lock owners", report.observations.tenures.count),
+            ("scans", report.observations.scans.count),
+            ("watch events", report.observations.events.count),
             ("losses", report.history.losses.count { $0.remains != .all }),
         ] { counts[name, default: 0] += count }
         for (kind, count) in report.counts where kind != RecordingStore.failedReads {

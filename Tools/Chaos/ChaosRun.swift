@@ -30,16 +30,23 @@ struct ChaosRun {
         )
         var failures: [String] = []
         let watch = Task { await cluster.losses.run() }
+        let map = try scenario.series.map(UInt64(scenario.series.maps.count), addresses: cluster.addresses)
         var clients: [ShardKVClient] = []
         do {
             try await cluster.etcd?.start()
             try await cluster.start(scenario.nodes)
-            clients = try makeClients(cluster)
+            clients = try (0..<Scenario.clientCount).map { try makeClient($0, of: cluster, seconds: Self.callSeconds) }
+            // Two more for the lock, the scans and the watch.
+            clients += try (0..<2).map { try makeClient($0 + 2, of: cluster, seconds: 20) }
             if let obstacle = try await cluster.obstacle(after: Self.readySeconds) {
                 failures.append("not ready at the begin: \(obstacle)")
             } else {
-                try await load(clients, cluster, recorder)
-                failures += try await recover(clients, cluster, recorder)
+                let observer = Observer(client: clients[Scenario.clientCount + 1], recorder: recorder)
+                let events = try await observer.client.watch(prefix: "", from: .existing)
+                let watcher = Task { try await observer.follow(events) }
+                defer { watcher.cancel() }
+                try await load(clients, observer, cluster, map, recorder)
+                failures += try await checkFinalState(cluster, map, recorder)
             }
         } catch { failures.append("\(error)") }
         for client in clients { await client.close() }
@@ -47,38 +54,45 @@ struct ChaosRun {
         watch.cancel()
         let crashes = recorder.crashes
         await cluster.close()
-        return ChaosReport(scenario: scenario, recorder: recorder, crashes: crashes, failures: failures)
+        return ChaosReport(scenario: scenario, map: map, recorder: recorder, crashes: crashes, failures: failures)
     }
 
     /// Half of the clients read the map's file. The others know only the addresses of the nodes.
-    private func makeClients(_ cluster: ChaosCluster) throws -> [ShardKVClient] {
-        try (0..<Scenario.clientCount).map { number in
-            let source: ShardMapSource =
-                number % 2 == 0
-                ? .file(path: cluster.mapPath) : .servers(cluster.addresses.values.map { "\($0.host):\($0.port)" })
-            var configuration = ShardKVClient.Configuration(shardMap: source)
-            configuration.timeout = .seconds(Self.callSeconds)
-            configuration.hedging = number == 1
-            configuration.replicatesSets = scenario.replicatesSets
-            return try ShardKVClient(configuration: configuration)
-        }
+    private func makeClient(_ number: Int, of cluster: ChaosCluster, seconds: Int) throws -> ShardKVClient {
+        let source: ShardMapSource =
+            number % 2 == 0
+            ? .file(path: cluster.mapPath) : .servers(cluster.addresses.values.map { "\($0.host):\($0.port)" })
+        var configuration = ShardKVClient.Configuration(shardMap: source)
+        configuration.timeout = .seconds(seconds)
+        configuration.hedging = number == 1
+        configuration.replicatesSets = scenario.replicatesSets
+        return try ShardKVClient(configuration: configuration)
     }
 
     /// Runs the load and the faults together. The load ends a little after the last fault.
-    private func load(_ clients: [ShardKVClient], _ cluster: ChaosCluster, _ recorder: Recorder) async throws {
+    private func load(
+        _ clients: [ShardKVClient],
+        _ observer: Observer,
+        _ cluster: ChaosCluster,
+        _ map: ShardMap,
+        _ recorder: Recorder
+    ) async throws {
+        func store(_ index: Int, caller: String) -> RecordingStore {
+            RecordingStore(
+                store: clients[index],
+                caller: "c\(index + 1).\(caller)",
+                recorder: recorder,
+                series: "c\(index + 1)",
+                replicatesSets: scenario.replicatesSets
+            )
+        }
+        let pause = pauseMilliseconds
         recorder.beginLoad()
-        try await withThrowingTaskGroup { group in
-            for (index, client) in clients.enumerated() {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for index in 0..<Scenario.clientCount {
                 for number in 1...Scenario.callersPerClient {
-                    let store = RecordingStore(
-                        store: client,
-                        caller: "c\(index + 1).\(number)",
-                        recorder: recorder,
-                        series: "c\(index + 1)",
-                        replicatesSets: scenario.replicatesSets
-                    )
+                    let store = store(index, caller: "\(number)")
                     let random = SeededRandom.stream(UInt64(100 * (index + 1) + number), of: scenario.seed)
-                    let pause = pauseMilliseconds
                     group.addTask { [contents = scenario.contents] in
                         var caller = Caller(store, contents, random)
                         caller.writesNewKeys = cluster.scenario.mode.hasDisks
@@ -86,6 +100,15 @@ struct ChaosRun {
                     }
                 }
             }
+            for index in 0..<2 {
+                let bank = Bank(store(index, caller: "bank"), map: map)
+                // The history must have all writes of a client or none, so the lock's owners have clients of their own.
+                let owner = LockOwner(client: clients[Scenario.clientCount + index], recorder: recorder)
+                group.addTask { await bank.run(pause: pause, .stream(UInt64(60 + index), of: scenario.seed)) }
+                group.addTask { await owner.run(.stream(UInt64(70 + index), of: scenario.seed)) }
+            }
+            let scanner = store(0, caller: "scan")
+            group.addTask { await observer.scanRepeatedly(writingTo: scanner) }
             group.addTask {
                 defer { recorder.endLoad() }
                 // On a busy machine the first calls take long.
@@ -98,46 +121,41 @@ struct ChaosRun {
         }
     }
 
-    /// Checks that every node serves what the last map gives it, and that all replicas are equal.
+    /// Checks that every node serves what the last map gives it, and that all replicas and the watcher agree.
     /// - Returns: the failures.
-    private func recover(
-        _ clients: [ShardKVClient],
-        _ cluster: ChaosCluster,
-        _ recorder: Recorder
-    ) async throws -> [String] {
+    private func checkFinalState(_ cluster: ChaosCluster, _ map: ShardMap, _ recorder: Recorder) async throws
+        -> [String]
+    {
         if !recorder.history.operations.contains(where: { $0.outcome == .done }) { return ["no call succeeded"] }
         try cluster.publish(scenario.series.maps.count)
-        var failures: [String] = []
-        // Nodes may take up the last map only now, and a busy machine may stop one for so long that others drop it.
-        for _ in 1...5 {
-            if let obstacle = try await cluster.obstacle(after: Self.readySeconds) {
-                return ["not ready after the last fault: \(obstacle)"]
-            }
-            failures = try await readAll(clients[0], cluster, recorder)
-            if failures.isEmpty { break }
-            try await Task.sleep(for: .seconds(1))
+        if let obstacle = try await cluster.obstacle(after: Self.readySeconds) {
+            return ["not ready after the last fault: \(obstacle)"]
         }
+        // A busy machine may stop a node for so long that the others drop it, so these calls wait until it is back.
+        let client = try makeClient(0, of: cluster, seconds: Self.readySeconds)
+        var failures: [String] = []
+        do {
+            try await readAll(client, map, recorder)
+            try await Bank(RecordingStore(store: client, caller: "end", recorder: recorder), map: map).audit()
+            let unwatched = try await Observer(client: client, recorder: recorder).unwatchedKeys()
+            if !unwatched.isEmpty { failures.append("the watcher's copy differs from the store in \(unwatched)") }
+        } catch { failures.append("a read after the last fault failed: \(error)") }
+        await client.close()
         return failures
     }
 
     /// Reads each key as a client does, and what each of its replicas has.
-    private func readAll(
-        _ client: ShardKVClient,
-        _ cluster: ChaosCluster,
-        _ recorder: Recorder
-    ) async throws -> [String] {
-        var failures: [String] = []
-        let map = try scenario.series.map(UInt64(scenario.series.maps.count), addresses: cluster.addresses)
+    private func readAll(_ client: ShardKVClient, _ map: ShardMap, _ recorder: Recorder) async throws {
         for key in Set(recorder.history.operations.map(\.key)) {
-            do throws(ShardKVError) {
-                _ = try await RecordingStore(store: client, caller: "end", recorder: recorder).get(key)
-                for node in map.members(of: map.shard(ofKey: key)) {
-                    let replica = try client.replica(node)
-                    _ = try await RecordingStore(store: replica, caller: "end.\(node)", recorder: recorder)
-                        .get(key, staleAllowed: true)
+            _ = try await RecordingStore(store: client, caller: "end", recorder: recorder).get(key)
+            for node in map.members(of: map.shard(ofKey: key)) {
+                let replica = RecordingStore(store: try client.replica(node), caller: "end.\(node)", recorder: recorder)
+                // A call to one node fails at once while that node is out of the shard. Every answer is checked.
+                try await eventually("\(node) serves its shards", within: Double(Self.readySeconds)) {
+                    do { _ = try await replica.get(key, staleAllowed: true) } catch { return false }
+                    return true
                 }
-            } catch { failures.append("\(error)") }
+            }
         }
-        return failures
     }
 }

@@ -38,18 +38,18 @@ final class LossWatch: Sendable {
 
     private func take(_ view: ShardView, of shard: Int, _ state: inout State) {
         defer { state.views[shard] = view }
-        guard let old = state.views[shard], view.memorySince != old.memorySince else { return }
-        let isEmpty = view.began != old.began
-        if hasDisks, isEmpty {
-            return state.faults.append("shard \(shard) began empty though its records were on disks")
+        guard let old = state.views[shard], view.streamStart != old.streamStart else { return }
+        // The first view after the recovery may be among the skipped ones, but later ones keep its report of the loss.
+        let hasLostRecords = view.loss != nil && view.loss != old.loss
+        if hasDisks, hasLostRecords {
+            return state.faults.append("shard \(shard) reports a loss though its records were on disks")
         }
         // Some replicas may have ended earlier, because the watch may have skipped a view.
         let ends = old.replicas.compactMap { state.ends[$0.node] }
         guard let first = ends.min() else {
             return state.faults.append("shard \(shard) lost its memory though none of its replicas had ended: \(old)")
         }
-        // The view that merges the copies may be among the skipped ones, but later ones keep its record of the loss.
-        let remains: Loss.Remains = !isEmpty ? .all : view.loss?.disks.isEmpty == false ? .older : .nothing
+        let remains: Loss.Remains = hasLostRecords ? .nothing : .all
         recorder.add(Loss(shard: shard, span: Span(first, recorder.now), remains: remains))
     }
 }

@@ -6,6 +6,7 @@ internal import Synchronization
 final class Recorder: Sendable {
     private struct State {
         var history = History()
+        var observations = Observations()
         var counts: [String: Int] = [:]
         var crashes: [Span] = []
         /// When a clock was wrong, or a disk had deadlines by it, and by how much.
@@ -53,6 +54,18 @@ final class Recorder: Sendable {
         }
     }
 
+    var observations: Observations { state.withLock { $0.observations } }
+
+    /// The crashes after which a node may have read wrong deadlines from its disk.
+    var crashesWithWrongClock: [Span] {
+        guard hasDisks else { return [] }
+        return state.withLock { state in
+            state.crashes.filter { crash in
+                state.wrongClocks.contains { !crash.precedes($0.span) && !$0.span.precedes(crash) }
+            }
+        }
+    }
+
     /// How often each fault was done.
     var counts: [String: Int] { state.withLock { $0.counts } }
     /// When processes ended.
@@ -71,6 +84,8 @@ final class Recorder: Sendable {
             if operation.isWrite, operation.outcome == .done { state.doneWrites += 1 }
         }
     }
+
+    func observe(_ change: (inout Observations) -> Void) { state.withLock { change(&$0.observations) } }
 
     /// Counts a call that has ended.
     /// - Parameter error: nil = it succeeded.

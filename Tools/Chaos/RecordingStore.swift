@@ -1,7 +1,7 @@
 internal import KVHistory
 internal import ShardKV
 
-/// A client whose reads, Sets and Deletes are recorded for one caller.
+/// A client whose reads, Sets, Deletes and transactions are recorded for one caller.
 struct RecordingStore: KeyValueStore {
     static let failedReads = "failed reads"
 
@@ -51,8 +51,29 @@ struct RecordingStore: KeyValueStore {
 
     private static let notRecorded = ShardKVError(.unimplemented, "a history cannot record this call")
 
-    func commit(_ transaction: Transaction, options: CallOptions) throws(ShardKVError) -> Transaction.Outcome {
-        throw Self.notRecorded
+    /// Records each key's part of a transaction as a call of its own. The transaction must have only Gets, or only
+    /// Sets, each with one check of its key.
+    func commit(_ transaction: Transaction, options: CallOptions) async throws(ShardKVError) -> Transaction.Outcome {
+        let begin = recorder.now
+        let result: Result<Transaction.Outcome, ShardKVError>
+        do { result = .success(try await store.commit(transaction, options: options)) } catch {
+            result = .failure(error)
+        }
+        let span = Span(begin, recorder.now)
+        for (index, step) in transaction.then.enumerated() {
+            let part = result.map { $0.succeeded ? $0.results[index] : nil }
+            if case .set(let value, _, _) = step.action {
+                let condition = condition(WriteOptions(if: transaction.checks[index].condition), of: step.key)
+                let write = Operation(client: caller, key: step.key, action: .write(value, condition), span: span)
+                record(write, result: part.map { ($0 != nil, $0?.version) }, isReplicated: false)
+            } else if case .success(let found?) = part {
+                let value = found.wasFound ? found.value : nil
+                recorder.add(Operation(client: caller, key: step.key, action: .read(value), span: span))
+            } else if index == 0 {
+                recorder.count(Self.failedReads)
+            }
+        }
+        return try result.get()
     }
 
     func claim(_ claim: LockClaim, options: CallOptions) throws(ShardKVError) -> LockClaim.Outcome {
@@ -84,32 +105,34 @@ struct RecordingStore: KeyValueStore {
         _ value: [UInt8]?,
         _ options: WriteOptions,
         isReplicated: Bool,
-        _ call: () async throws(ShardKVError) -> (isDone: Bool, Entry.Version?)
+        _ call: () async throws(ShardKVError) -> (Bool, Entry.Version?)
     ) async throws(ShardKVError) {
         var operation = Operation(
             client: caller,
             key: key,
             action: .write(value, condition(options, of: key)),
             ttlMilliseconds: UInt64((options.ttl ?? .zero) / .milliseconds(1)),
-            outcome: .unknown,
             span: Span(recorder.now, Span.never)
         )
-        defer {
-            operation.call = Operation.Call(series: series, end: recorder.now, isReplicated: isReplicated)
-            recorder.add(operation)
+        let result: Result<(Bool, Entry.Version?), ShardKVError>
+        do { result = .success(try await call()) } catch { result = .failure(error) }
+        operation.span.end = recorder.now
+        record(operation, result: result, isReplicated: isReplicated)
+        _ = try result.get()
+    }
+
+    /// - Parameters:
+    ///   - write: its span ends when the call returned or threw.
+    ///   - result: whether the write was done, and its version.
+    private func record(_ write: Operation, result: Result<(Bool, Entry.Version?), ShardKVError>, isReplicated: Bool) {
+        var write = write
+        write.call = Operation.Call(series: series, end: write.span.end, isReplicated: isReplicated)
+        switch result {
+        case .success(let (isDone, version)): (write.outcome, write.version) = (isDone ? .done : .failed, version ?? 0)
+        case .failure(let error) where error.isIndeterminate: (write.outcome, write.span.end) = (.unknown, Span.never)
+        case .failure: write.outcome = .failed
         }
-        do throws(ShardKVError) {
-            let (isDone, version) = try await call()
-            operation.version = version ?? 0
-            operation.outcome = isDone ? .done : .failed
-            operation.span.end = recorder.now
-        } catch {
-            if !error.isIndeterminate {
-                operation.outcome = .failed
-                operation.span.end = recorder.now
-            }
-            throw error
-        }
+        recorder.add(write)
     }
 
     private func condition(_ options: WriteOptions, of key: [UInt8]) -> Operation.Condition {

@@ -1,5 +1,6 @@
 import KVCore
 import KVDiskLog
+import KVMembership
 import KVWire
 import SimulatedDisk
 import Testing
