@@ -1,0 +1,49 @@
+import KVCore
+import KVSharding
+
+/// The grants that a node has given and received (R7). A grant lets a process answer reads for the time of a lease.
+struct Grants: Sendable {
+    private let times: ReplicationTimes
+    /// For each process of another node, the end of the last grant that this node gave it.
+    private var given: [UInt64: MonotonicTime] = [:]
+    /// For each other node, the end of its last grant to this one, and which of its processes gave it.
+    private var received: [String: (until: MonotonicTime, process: UInt64)] = [:]
+
+    init(times: ReplicationTimes) { self.times = times }
+
+    // MARK: Giving
+
+    mutating func give(to process: UInt64, now: MonotonicTime) {
+        if given[process] == nil { given = given.filter { $0.value > now } }
+        precondition(given[process] ?? .zero <= now + times.lease, "no grant is shortened")
+        given[process] = now + times.lease
+    }
+
+    /// Whether the replica may still answer reads by a grant of this node.
+    func isValid(for replica: ShardView.Replica, at now: MonotonicTime) -> Bool {
+        now < given[replica.process] ?? .zero
+    }
+
+    // MARK: Receiving
+
+    /// - Parameter requestedAt: a grant counts from the moment of its request, because its answer may have been slow.
+    mutating func receive(from node: String, process: UInt64, requestedAt: MonotonicTime, now: MonotonicTime) {
+        precondition(requestedAt <= now, "R7: no grant counts from a time that is still to come")
+        received[node] = (requestedAt + times.held, process)
+    }
+
+    /// Whether any process of that node lets this one read.
+    func isGranted(by node: String, at now: MonotonicTime) -> Bool { now < received[node]?.until ?? .zero }
+
+    /// Until when all these replicas let this node read; `max` if there are none.
+    /// - Parameter acceptsAnyProcess: breaks R7, for tests. A second process of a node cannot speak for the replica's
+    ///   process, which may still run.
+    func leaseEnd(from others: [ShardView.Replica], acceptsAnyProcess: Bool = false) -> MonotonicTime {
+        others.reduce(.max) { end, other in
+            guard let grant = received[other.node], grant.process == other.process || acceptsAnyProcess else {
+                return .zero
+            }
+            return min(end, grant.until)
+        }
+    }
+}

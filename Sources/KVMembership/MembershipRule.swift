@@ -1,0 +1,21 @@
+/// A rule of docs/replication.md that a test may switch off, to prove that the checkers notice. The node's `Ablation`
+/// of the same name says what each switch does.
+package enum MembershipRule: String, Sendable, CaseIterable {
+    case lease
+    case sentAt = "sent-at"
+    case twins
+    case wait
+    case regrant
+    case dispute
+    case deafness
+    case gather
+    case greatestPosition = "greatest-position"
+    case formerReplicas = "former-replicas"
+    case lastWritable = "last-writable"
+    case missingDisks = "missing-disks"
+    case absentMembers = "absent-members"
+    case keepCopy = "keep-copy"
+    case setAside = "set-aside"
+    case failedDisk = "failed-disk"
+    case raisedLevel = "raised-level"
+}

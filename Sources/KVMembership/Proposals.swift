@@ -1,0 +1,114 @@
+import KVCore
+import KVRegistry
+import KVSharding
+
+/// The views that a node has proposed to the registry by compare-and-set (R2), until it knows what became of them.
+///
+/// One batch is under way at a time. A proposal whose answer was lost stays *in doubt* until the shard's next view is
+/// known, and the replicas that it drops get no grant meanwhile (R8).
+struct Proposals: Sendable {
+    /// What has become of a proposal.
+    enum Outcome {
+        case written(ShardView, RegistryEntry)
+        /// The registry has another value, which is given if there is one.
+        case conflict(RegistryEntry?)
+        case failed
+    }
+
+    private struct Proposal {
+        let shard: Int
+        let view: ShardView
+        let change: RegistryChange
+    }
+
+    /// The pause after a failure of the registry.
+    private static let retryMilliseconds: UInt64 = 100
+
+    private var batch: [Proposal] = []
+    private var inFlight: Set<Int> = []
+    private var inDoubt: Set<Int> = []
+    /// For each shard, the nodes that an open proposal drops.
+    private var dropped: [Int: Set<String>] = [:]
+    /// For each of those nodes, the number of such shards.
+    private var dropCounts: [String: Int] = [:]
+    private var retryAt = MonotonicTime.zero
+    /// The last batch has failed.
+    private(set) var hasFailed = false
+
+    var isBusy: Bool { !batch.isEmpty }
+
+    func isPausing(at now: MonotonicTime) -> Bool { now < retryAt }
+
+    func isInFlight(_ shard: Int) -> Bool { inFlight.contains(shard) }
+
+    func isInDoubt(_ shard: Int) -> Bool { inDoubt.contains(shard) }
+
+    func drops(_ node: String, from shard: Int) -> Bool { dropped[shard]?.contains(node) == true }
+
+    func dropsFromAnyShard(_ node: String) -> Bool { dropCounts[node] != nil }
+
+    /// Adds a proposal to the next batch.
+    /// - Parameters:
+    ///   - revision: of the registry's entry that it replaces.
+    ///   - nodes: those whose replicas it drops.
+    /// - Returns: the change to send.
+    mutating func add(_ view: ShardView, of shard: Int, replacing revision: UInt64, dropping nodes: [String])
+        -> RegistryChange
+    {
+        precondition(!isInFlight(shard), "a shard has one proposal under way")
+        let change = RegistryChange(key: Self.key(of: shard), expected: revision, value: view.json)
+        batch.append(Proposal(shard: shard, view: view, change: change))
+        inFlight.insert(shard)
+        for node in nodes where dropped[shard, default: []].insert(node).inserted { dropCounts[node, default: 0] += 1 }
+        return change
+    }
+
+    /// Takes the registry's answer to the batch.
+    mutating func end(_ result: Result<[RegistryOutcome], RegistryError>, now: MonotonicTime) -> [(Int, Outcome)] {
+        let sent = exchange(&batch, with: [])
+        inFlight = []
+        switch result {
+        case .success(let outcomes):
+            precondition(outcomes.count == sent.count, "the registry answers each change")
+            hasFailed = false
+            return zip(sent, outcomes).map { proposal, outcome in
+                switch outcome {
+                case .written(let revision):
+                    let entry = RegistryEntry(
+                        key: proposal.change.key,
+                        value: proposal.change.value,
+                        revision: revision
+                    )
+                    return (proposal.shard, .written(proposal.view, entry))
+                case .conflict(let entry):
+                    stopDropping(proposal.shard)
+                    return (proposal.shard, .conflict(entry))
+                }
+            }
+        case .failure(let error):
+            (hasFailed, retryAt) = (true, now + Self.retryMilliseconds)
+            return sent.map { proposal in
+                if error.isInDoubt { inDoubt.insert(proposal.shard) }
+                // An earlier proposal may have been written, though this one was not.
+                if !isInDoubt(proposal.shard) { stopDropping(proposal.shard) }
+                return (proposal.shard, .failed)
+            }
+        }
+    }
+
+    /// The shard has a newer view, so no proposal that replaces the old one can be written any more.
+    mutating func viewChanged(_ shard: Int) {
+        inDoubt.remove(shard)
+        stopDropping(shard)
+    }
+
+    /// The registry's key of a shard's view.
+    static func key(of shard: Int) -> String { "shard/\(shard)" }
+
+    private mutating func stopDropping(_ shard: Int) {
+        for node in dropped.removeValue(forKey: shard) ?? [] {
+            guard let count = dropCounts[node] else { preconditionFailure("each dropped node is counted") }
+            dropCounts[node] = count > 1 ? count - 1 : nil
+        }
+    }
+}

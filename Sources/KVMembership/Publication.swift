@@ -1,0 +1,110 @@
+package import KVSharding
+package import KVWire
+
+/// What requests may do at a replica.
+package struct ReplicaRole: Hashable, Sendable {
+    /// It has every acknowledged write.
+    package var isMember: Bool
+    /// It orders the writes: it is the view's first member, and has the entries of all other replicas.
+    package var isPrimary: Bool
+    /// Another replica of the shard has no memory left.
+    package var isFull: Bool
+
+    package init(isMember: Bool = false, isPrimary: Bool = false, isFull: Bool = false) {
+        self.isMember = isMember
+        self.isPrimary = isPrimary
+        self.isFull = isFull
+    }
+}
+
+/// What the rest of the node knows of a shard.
+package struct Publication: Sendable, Hashable {
+    package var role = ReplicaRole()
+    /// The view's number; 0 = the node has no replica.
+    package var view: UInt64 = 0
+    /// The view as the registry has it.
+    package var viewEntry: HeartbeatResponse.ViewEntry?
+    /// The number of the view in which this node's replica joined.
+    package var joined: UInt64 = 0
+    /// The number of the view in which the shard's stream began. No replica has an older entry.
+    package var streamStart: UInt64 = 0
+    /// The shard had an earlier stream, whose calls are forgotten.
+    package var isAfterLoss = false
+    /// This node is the view's primary, ready or not.
+    package var isFirstMember = false
+    /// The node has no replica, but is about to get one, or had one before it restarted. So it must not tell clients
+    /// that the shard is not here.
+    package var isWaiting = false
+    /// Why the shard takes no writes now; nil = it has enough members.
+    package var tooFewMembers: String?
+    /// R18: the writes that must be flushed before they are answered.
+    package var durableWrites = ShardView.DurableWrites.onRequest
+    /// The other replicas' nodes.
+    package var others: [String] = []
+    /// Those of them that have no disk, and those that stay though their disk fails.
+    package var withoutDisk: [String] = []
+    package var withFailingDisk: [String] = []
+    /// R17: whether this replica leaves if its disk fails, and which other ones do.
+    package var mayLeave = false
+    package var othersThatMayLeave: [String] = []
+    /// Where clients are sent.
+    package var redirect: View
+
+    package init(redirect: View) { self.redirect = redirect }
+
+    /// - Parameter isBeingDropped: an open proposal of this node removes its own replica.
+    init(_ replica: Replica, _ known: Knowledge, isBeingDropped: Bool) {
+        redirect = replica.clientView(known.roster)
+        guard replica.joined > 0, let shardView = replica.view else {
+            isWaiting = known.wants(replica.shard) || replica.view?.member(known.node) != nil
+            return
+        }
+        let others = replica.others(than: known.node).map(\.node)
+        let leaving = others.filter { known.mayLeaveForDisk($0, shardView) }
+        role = ReplicaRole(
+            isMember: replica.member != nil,
+            isPrimary: replica.primary != nil && !isBeingDropped,
+            isFull: others.contains { !known.links.condition(of: $0).hasRoom }
+        )
+        (view, viewEntry, joined) = (shardView.number, replica.viewEntry, replica.joined)
+        (streamStart, isAfterLoss) = (shardView.streamStart, shardView.hasEarlierStream)
+        isFirstMember = replica.isFirstMember
+        tooFewMembers = shardView.tooFewMembersText.map { "shard \(replica.shard): \($0)" }
+        durableWrites = replica.primary.map { $0.raise != .none } == true ? .all : shardView.durableWrites
+        self.others = others
+        withoutDisk = others.filter { !known.roster.hasDisk($0) }
+        withFailingDisk = others.filter { known.links.condition(of: $0).isDiskBehind && !leaving.contains($0) }
+        (mayLeave, othersThatMayLeave) = (known.mayLeaveForDisk(known.node, shardView), leaving)
+    }
+}
+
+extension Replica {
+    /// What clients are told of the shard's owners.
+    func clientView(_ roster: Roster) -> View {
+        func member(_ name: String, _ incarnation: UInt64) -> View.Member {
+            let address = roster.address(of: name)
+            return View.Member(
+                node: name,
+                address: address?.host ?? "",
+                port: UInt16(clamping: address?.port ?? 0),
+                incarnation: incarnation
+            )
+        }
+        guard let view, !view.members.isEmpty else {
+            return View(shard: shard, number: 0, members: roster.owners(of: shard).map { member($0, 0) })
+        }
+        return View(
+            shard: shard,
+            number: view.number,
+            members: view.members.map { member($0.node, $0.incarnation) },
+            joining: view.joining.map { member($0.node, $0.incarnation) }
+        )
+    }
+}
+
+extension ShardView {
+    /// Nil = it has enough members.
+    var tooFewMembersText: String? {
+        hasTooFewMembers ? "writes are refused, since they need \(minMembers) members, not \(members.count)" : nil
+    }
+}

@@ -1,0 +1,91 @@
+import KVCore
+import KVSharding
+import KVWire
+
+/// Answers an operator's `shardkv recover` for one shard: whether it applies at this node, and what will follow.
+struct RecoverJudge {
+    let replica: Replica
+    let known: Knowledge
+
+    private var shard: String { "shard \(replica.shard)" }
+
+    /// - Returns: the answer, and the replica after the operator's word if that applies.
+    func judge(_ request: RecoverRequest) -> (answer: RecoverResponse, changed: Replica?) {
+        let isAcknowledgement = request.acknowledgedView > 0
+        if let text = isAcknowledgement
+            ? objection(through: request.acknowledgedView) : objection(without: request.node)
+        {
+            return (RecoverResponse(text: text, applies: false), nil)
+        }
+        var next = replica
+        if isAcknowledgement {
+            next.primary?.acknowledgedThrough = request.acknowledgedView
+            return (RecoverResponse(text: "\(shard) no longer reports its loss", applies: true), next)
+        }
+        next.recovery?.writeOff(request.node.isEmpty ? nil : request.node, known)
+        return (RecoverResponse(text: consequence(for: next), applies: true), next)
+    }
+
+    private func objection(through view: UInt64) -> String? {
+        guard let loss = replica.view?.loss else { return "\(shard) reports no loss; nothing to do" }
+        if loss.view > view { return "\(shard) has lost records again: see shardkv status" }
+        return replica.primary == nil ? "\(known.node) is not the primary of \(shard): try again" : nil
+    }
+
+    /// - Parameter name: empty = the missing disks.
+    private func objection(without name: String) -> String? {
+        let plan = replica.recovery?.plan
+        if name.isEmpty {
+            return plan?.missingDisks.isEmpty == false ? nil : "\(shard) waits for no missing disk; nothing to do"
+        }
+        guard let view = replica.view, view.member(name) != nil || plan?.awaited.contains(name) == true else {
+            return "\(shard) does not wait for \(name); nothing to do"
+        }
+        if known.reaches(name) { return "\(name) is there and answers; nothing to do" }
+        if let registration = known.roster.registrations[name], known.now < registration.learnedAt + known.times.silence
+        {
+            return "\(name) or \(known.node) has just started: see shardkv status in a second"
+        }
+        guard plan == nil else { return nil }
+        let serving = view.members.filter { !known.roster.isOver($0) && known.reaches($0.node) }.map(\.node)
+        return serving.isEmpty
+            ? "no other node is to have \(shard): give it one in the shard map first"
+            : "\(shard) goes on with \(serving.listed); nothing to do"
+    }
+
+    private func consequence(for replica: Replica) -> String {
+        guard let plan = replica.recovery?.plan, let view = replica.view else { return "" }
+        guard plan.awaited.isEmpty, let winner = plan.winner else {
+            return "\(shard) then waits for \(plan.awaited.listed): what is not there is lost"
+        }
+        if !plan.missingDisks.isEmpty {
+            return "\(shard) then waits for the missing disk of \(plan.missingDisks.listed)"
+        }
+        let older = "no other node has all records of \(shard): it goes on with OLDER ones, from"
+        switch winner.loss {
+        case nil: return "\(shard) goes on with the copy of \(winner.node), which has every acknowledged write"
+        case .recentWrites?:
+            return
+                "\(shard) goes on with the disk of \(winner.node): it has all durable writes, and may lack the other "
+                + "ones of the last second"
+        case .olderCopy?:
+            let left = view.former.first { $0.replica.node == winner.node && $0.leftIn > 0 }
+            let age = left.map { "which was complete until \(self.age(of: $0)) ago" } ?? "whose age is unknown"
+            return "\(older) the copy of \(winner.node), \(age); what was written later is lost"
+        case .mixedCopy?:
+            return "\(older) an incomplete copy on \(winner.node); what it lacks is lost, and transactions may be torn"
+        case .everything?:
+            return "no other node has a copy of \(shard): it begins EMPTY, and all of its records are lost"
+        }
+    }
+
+    private func age(of former: ShardView.Former) -> String {
+        let seconds = known.wall.milliseconds(since: WallTime(milliseconds: former.wallMilliseconds)) / 1000
+        return switch seconds {
+        case ..<120: "\(seconds) s"
+        case ..<7200: "\(seconds / 60) minutes"
+        case ..<172_800: "\(seconds / 3600) hours"
+        default: "\(seconds / 86_400) days"
+        }
+    }
+}

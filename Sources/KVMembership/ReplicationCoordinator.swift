@@ -1,0 +1,664 @@
+// KVMembership decides which replicas of a node's shards there are, what they may do, and when the views change: the
+// rules R1 to R18 of docs/replication.md. It does no I/O and reads no clock, so tests and the simulation drive it.
+//
+// `Roster`, `LinkMatrix` and `Grants` hold what the node knows of other nodes, and a `Replica` holds its role in one
+// shard. `ViewRules` and `RecoveryPlan` are functions of those. The coordinator feeds inputs to all of them.
+
+package import KVCore
+import KVRegistry
+import KVSharding
+import KVWire
+
+/// Turns a node's inputs into actions.
+///
+/// Each input marks the shards that it concerns. Then one loop reconciles marked shards until none is left, and what
+/// they want goes out together. Inputs that come late, twice or out of order are normal.
+package struct ReplicationCoordinator: Sendable {
+    /// The node's records of a shard as they are now, those of a replica or a kept copy; nil = it has none.
+    package typealias CopyLookup = @Sendable (_ shard: Int) -> CopyState?
+
+    /// What one step has produced so far.
+    private struct Output {
+        var actions: [ReplicationAction] = []
+        /// For each node, the shards whose positions it is to be asked for.
+        var questions: [String: [Int]] = [:]
+        /// The shards whose leases are to be renewed.
+        var staleLeases: Set<Int> = []
+        /// Then all of them are.
+        var hasNewGrants = false
+        /// These are reported together: the shards that dropped this node, and those that it has recovered.
+        var dropped: [Int] = []
+        var recovered: [RecordLoss?: [Int]] = [:]
+    }
+
+    /// Copies at a time. Only two of them get more than their first page: see the node's `Copies`.
+    private static let maxCopies = 16
+    /// Shards that a node hands over in the time of one heartbeat. Their writes wait for a moment.
+    private static let maxHandovers = 8
+    /// The bytes of views in one question for positions.
+    private static let maxQuestionBytes = 32 << 10
+    private static let retryMilliseconds: UInt64 = 100
+
+    private let lookUpCopy: CopyLookup
+    private let inheritedSince: UInt64?
+    private var known: Knowledge
+    private var replicas: [Replica]
+    private var proposals = Proposals()
+    private var planning: PlanningSchedule
+    private var queue = WorkQueue()
+    private var output = Output()
+
+    /// The greatest revision of all entries that this process has seen (R12).
+    package private(set) var registryRevision: UInt64 = 0
+    /// The registry's keys whose newest values cannot be read, and why. The node neither changes nor reads such a shard.
+    package private(set) var unreadableValues: [String: (revision: UInt64, reason: String)] = [:]
+    /// Counts the changes of views.
+    private var changeCount: UInt64 = 0
+    /// The nodes that the views named at a change.
+    private var nodesInViews: (change: UInt64, names: Set<String>) = (0, [])
+    /// For each shard, what the node was last told.
+    private var published: [(publication: Publication?, leaseEnd: MonotonicTime)]
+    private var copying: Set<Int> = []
+    private var lastCopyID: UInt64 = 0
+    private var findEndedAt = MonotonicTime.zero
+    private var visitPrimariesAt = MonotonicTime.zero
+
+    /// - Parameters:
+    ///   - process: random, greater than 0.
+    ///   - intactSince: the earliest incarnation since which each process of the node has closed a complete log; nil =
+    ///     the last one has not.
+    ///   - copies: called during steps, so it must not call the coordinator.
+    package init(
+        node: String,
+        process: UInt64,
+        shardCount: Int,
+        times: ReplicationTimes,
+        disabled: Set<MembershipRule> = [],
+        intactSince: UInt64? = nil,
+        now: MonotonicTime,
+        copies: @escaping CopyLookup
+    ) {
+        lookUpCopy = copies
+        inheritedSince = intactSince
+        known = Knowledge(node: node, process: process, times: times, disabled: disabled, now: now)
+        replicas = (1...shardCount).map { Replica(shard: $0, hasCopy: copies($0) != nil) }
+        planning = PlanningSchedule(shardCount: shardCount, times: times, now: now)
+        published = Array(repeating: (nil, .zero), count: shardCount)
+    }
+
+    package var status: MembershipStatus { MembershipStatus(known, replicas) }
+
+    /// The node has all that its processes had from this incarnation on; nil = this one has not registered yet.
+    package var intactSince: UInt64? {
+        inheritedSince ?? (known.roster.incarnation > 0 ? known.roster.incarnation : nil)
+    }
+
+    package mutating func step(_ input: ReplicationInput, now: MonotonicTime, wall: WallTime) -> [ReplicationAction] {
+        known.links.advance(to: now)
+        known.wall = wall
+        take(input)
+        while case let shards = queue.takeMarked(), !shards.isEmpty {
+            for shard in shards { reconcile(shard) }
+        }
+        propose()
+        renewLeases()
+        askForPositions()
+        reportTogether()
+        return exchange(&output, with: Output()).actions
+    }
+
+    // MARK: The planner
+
+    /// Nil = no round of the planner is due. Otherwise the caller runs it, and calls `endRound`.
+    package mutating func beginRound() -> PlanningRound? {
+        planning.begin(known, replicas, revision: registryRevision, change: changeCount)
+    }
+
+    /// - Parameter wantsChange: the plan had a next map, written or not.
+    package mutating func endRound(_ round: PlanningRound, wantsChange: Bool) {
+        planning.end(round, wantsChange: wantsChange, known)
+    }
+
+    /// This node reports what the plans leave undone.
+    package var isFirstPlanner: Bool { planning.isFirstPlanner }
+
+    // MARK: Inputs
+
+    private var now: MonotonicTime { known.now }
+
+    private subscript(shard: Int) -> Replica {
+        _read { yield replicas[shard - 1] }
+        _modify { yield &replicas[shard - 1] }
+    }
+
+    /// Changes a shard's replica, and has it reconciled.
+    private mutating func update(_ shard: Int, _ body: (inout Replica) -> Void) {
+        body(&replicas[shard - 1])
+        queue.mark(shard)
+    }
+
+    private mutating func emit(_ action: ReplicationAction) { output.actions.append(action) }
+
+    private mutating func markAll() { queue.mark(1...replicas.count) }
+
+    private mutating func markShards(of name: String) {
+        queue.mark(replicas.lazy.filter { $0.view?.replica(name) != nil }.map(\.shard))
+    }
+
+    private mutating func take(_ input: ReplicationInput) {
+        let now = now
+        switch input {
+        case .registry(let entries): for entry in entries { take(entry) }
+        case .level(let isDurable): if exchange(&known.isDurable, with: isDurable) != isDurable { markAll() }
+        case .replaced(let result): proposalsEnded(result)
+        case .tick: tick()
+        case .heartbeat(let request): emit(.answerHeartbeat(answer(request)))
+        case .heartbeatEnded(let name, let sentAt, .success(let answer)): take(answer, from: name, sentAt: sentAt)
+        case .heartbeatEnded(let name, let sentAt, .failure(let error)):
+            let process = known.links.heartbeatFailed(name, sentAt: sentAt, isRefused: error.reason == .refused)
+            // The connection broke: perhaps the process has ended, which the system knows at once.
+            if error.code == .unavailable, process > 0, !known.roster.hasEnded(process) { emit(.findEnded([process])) }
+        case .ended(let processes):
+            known.roster.noteEnded(processes)
+            queue.mark(
+                replicas.filter { $0.view?.replicas.contains { processes.contains($0.process) } == true }.map(\.shard)
+            )
+        case .copied(let shard, let id, let result): copyEnded(shard, id: id, result)
+        case .gathered(let shard, let view, let name, let isDone):
+            guard var takeover = self[shard].takeover, view >= takeover.since else { return }
+            takeover.asked.remove(name)
+            if isDone { takeover.answered.insert(name) } else { takeover.retryAt = now + Self.retryMilliseconds / 10 }
+            update(shard) { $0.takeover = takeover }
+        case .handedOver(let shard, let view): update(shard) { $0.completeHandover(in: view) }
+        case .positionsWanted(let request): emit(.answerPositions(answer(request)))
+        case .positions(let name, let request, let response): take(response, to: request, from: name)
+        case .unanswered(let name): if known.links.storeTimedOut(name) { markShards(of: name) }
+        case .answered(let name): if known.links.storeSucceeded(name) { markShards(of: name) }
+        case .disk(let condition):
+            known.disk = condition
+            markAll()
+        case .diskFailed(let shards): for shard in shards where self[shard].noteFailedDisk() { queue.mark(shard) }
+        case .flushed(let shard, let view, let isDone):
+            guard self[shard].view?.number == view, self[shard].primary?.raise == .flushing else { return }
+            let retryAt = now + known.times.heartbeat
+            update(shard) { $0.primary?.raise = isDone ? .flushed : .due(retryAt) }
+        case .levelLowered(let shards):
+            for shard in shards {
+                self[shard].primary?.loweredAt = now
+                if self[shard].view?.durableWrites == .all { queue.mark(shard) }
+            }
+        case .setAside(let shard): if self[shard].outsider?.copy == .beingSetAside { eraseCopy(shard) }
+        case .raiseView(let shard, let above):
+            let highest = max(self[shard].primary?.raiseAbove ?? 0, above)
+            update(shard) { $0.primary?.raiseAbove = highest }
+        case .leave:
+            known.leavingSince = now
+            markAll()
+        case .recover(let request): emit(.answerRecover(answer(request)))
+        }
+    }
+
+    private mutating func tick() {
+        if nodesInViews.change != changeCount {
+            let named = replicas.lazy.compactMap(\.view).flatMap { $0.replicas + $0.former.map(\.replica) }
+            nodesInViews = (changeCount, Set(named.map(\.node)))
+        }
+        let (roster, names) = (known.roster, nodesInViews.names)
+        let (changed, events) = known.links.tick(roster, isInView: names.contains)
+        for name in changed { markShards(of: name) }
+        output.actions += events.map { .report($0) }
+        planning.noteAbsences(known)
+        let due = queue.tick(now: now)
+        visitPrimaries()
+        findEnded(in: due + queue.changing)
+        askForGrants()
+    }
+
+    /// Spreads the primaries as the map lists them (S7), since a write costs its primary most, and looks for shards
+    /// whose writes can all be durable again (R18).
+    private mutating func visitPrimaries() {
+        guard now >= visitPrimariesAt else { return }
+        visitPrimariesAt = now + known.times.heartbeat
+        var handovers = 0
+        for shard in 1...replicas.count where self[shard].primary != nil {
+            if ViewRules(self[shard], known).shouldRaise { queue.mark(shard) }
+            guard handovers < Self.maxHandovers, ViewRules(self[shard], known).preferredOrder != nil else { continue }
+            update(shard) { $0.primary?.mayHandOver = true }
+            handovers += 1
+        }
+    }
+
+    /// Asks the system whether silent processes have ended. No node has to wait for a process that has ended.
+    private mutating func findEnded(in shards: [Int]) {
+        guard now >= findEndedAt else { return }
+        let named = shards.compactMap { self[$0].view }.flatMap { $0.replicas + $0.former.map(\.replica) }
+        let processes = Set(named.map(\.process)).filter { $0 != known.roster.process && !known.roster.hasEnded($0) }
+        guard !processes.isEmpty else { return }
+        findEndedAt = now + Self.retryMilliseconds / 2
+        emit(.findEnded(processes.sorted()))
+    }
+
+    // MARK: The registry
+
+    private mutating func take(_ entry: RegistryEntry) {
+        registryRevision = max(registryRevision, entry.revision)
+        guard entry.revision > unreadableValues[entry.key]?.revision ?? 0 else { return }
+        let parts = entry.key.split(separator: "/", maxSplits: 1).map(String.init)
+        let shard = parts.count == 2 && parts[0] == "shard" ? Int(parts[1]).flatMap(existing) : nil
+        do throws(RegistryValueError) {
+            if let shard {
+                guard entry.revision > self[shard].revision else { return }
+                learn(try ShardView(json: entry.value), of: shard, from: entry)
+            } else if parts.count == 2, parts[0] == "node" {
+                guard entry.revision > known.roster.incarnation(of: parts[1]) else { return }
+                take(try NodeRegistration(json: entry.value), of: parts[1], revision: entry.revision)
+            } else if entry.key == ClusterPolicy.key {
+                guard entry.revision > known.roster.policyRevision else { return }
+                known.roster.take(try ClusterPolicy(json: entry.value), revision: entry.revision)
+                markAll()
+            } else if entry.key == "map" {
+                guard entry.revision > known.roster.epoch else { return }
+                try takeMap(entry)
+            }
+            unreadableValues[entry.key] = nil
+        } catch { unreadableValues[entry.key] = (entry.revision, error.description) }
+        if let shard { queue.mark(shard) }
+    }
+
+    private func existing(_ shard: Int) -> Int? { replicas.indices.contains(shard - 1) ? shard : nil }
+
+    private mutating func takeMap(_ entry: RegistryEntry) throws(RegistryValueError) {
+        guard let map = try? ShardMap(json: entry.value), map.numShards == replicas.count else {
+            throw RegistryValueError("it is not a shard map of \(replicas.count) shards")
+        }
+        known.roster.take(map, revision: entry.revision)
+        for name in map.nodeNames where name != known.node { known.links.add(name) }
+        markAll()
+    }
+
+    private mutating func take(_ registration: NodeRegistration, of name: String, revision: UInt64) {
+        let now = now
+        known.roster.take(registration, of: name, revision: revision, now: now)
+        cancelWriteOffs(of: name)
+        if name == known.node { return markAll() }
+        known.links.add(name)
+        markShards(of: name)
+    }
+
+    /// This node's replica becomes what a view of the shard says.
+    private mutating func learn(_ view: ShardView, of shard: Int, from entry: RegistryEntry) {
+        registryRevision = max(registryRevision, entry.revision)
+        let viewEntry = HeartbeatResponse.ViewEntry(key: entry.key, value: entry.value, revision: entry.revision)
+        let old = self[shard]
+        guard view.number > old.view?.number ?? 0 else {
+            if view == old.view, entry.revision > old.revision { self[shard].refresh(viewEntry) }
+            return
+        }
+        proposals.viewChanged(shard)
+        changeCount += 1
+        for replica in view.replicas + view.former.map(\.replica) where replica.node != known.node {
+            known.links.add(replica.node)
+        }
+        update(shard) { [changeCount, known] in $0.adopt(view, viewEntry, change: changeCount, known) }
+        let new = self[shard]
+        if new.source == nil { copying.remove(shard) }
+        if old.joined > 0, new.joined != old.joined {
+            emit(.drop(shard))
+            published[shard - 1].publication = nil
+            if !known.keeps(.keepCopy) { eraseCopy(shard) }
+        }
+        if new.joined > 0, new.joined != old.joined { emit(.host(shard)) }
+
+        if new.member != nil, old.member == nil || new.joined != old.joined {
+            if view.hasEarlierStream, new.joined == view.streamStart {
+                let loss = view.loss.flatMap { $0.view == view.streamStart ? RecordLoss($0) : nil }
+                output.recovered[loss, default: []].append(shard)
+            }
+            emit(.report(.serving(shard: shard, view: view.number, members: view.members.map(\.node))))
+        } else if old.joined > 0, new.joined == 0 {
+            if known.wants(shard) {
+                output.dropped.append(shard)
+            } else {
+                emit(.report(.left(shard: shard, view: view.number)))
+            }
+        }
+    }
+
+    private mutating func reportTogether() {
+        if !output.dropped.isEmpty { emit(.report(.wasDropped(shards: output.dropped.sorted()))) }
+        for (loss, shards) in output.recovered.sorted(by: { $0.value[0] < $1.value[0] }) {
+            emit(.report(loss.map { .lost(shards: shards.sorted(), $0) } ?? .recovered(shards: shards.sorted())))
+        }
+    }
+
+    // MARK: Heartbeats (R7)
+
+    private mutating func askForGrants() {
+        guard known.roster.incarnation > 0 else { return }
+        let (roster, wall) = (known.roster, known.wall)
+        for (name, request) in known.links.dueHeartbeats(roster, wall: wall) { emit(.askForGrant(node: name, request)) }
+    }
+
+    private mutating func take(_ answer: HeartbeatResponse, from name: String, sentAt: MonotonicTime) {
+        let (now, wall) = (now, known.wall)
+        let news = known.links.heartbeatAnswered(name, sentAt: sentAt, answer, wall: wall)
+        if news.isFirstContact { markAll() } else if news.isNewProcess || news.hasNewCondition { markShards(of: name) }
+        if news.isReturn { cancelWriteOffs(of: name) }
+        if let ahead = news.wrongClock { emit(.report(.clockDiffers(node: name, milliseconds: ahead))) }
+        for entry in answer.views where known.roster.incarnation > 0 {
+            take(RegistryEntry(key: entry.key, value: entry.value, revision: entry.revision))
+        }
+        if answer.isGranted {
+            let start = known.keeps(.sentAt) ? sentAt : now
+            known.grants.receive(from: name, process: answer.process, requestedAt: start, now: now)
+            output.hasNewGrants = true
+        }
+        askForGrants()
+    }
+
+    private mutating func answer(_ request: HeartbeatRequest) -> HeartbeatResponse {
+        let (now, roster) = (now, known.roster)
+        var response = HeartbeatResponse(
+            process: roster.process,
+            incarnation: roster.incarnation,
+            isGranted: false,
+            views: [],
+            change: changeCount,
+            wallMilliseconds: known.wall.milliseconds,
+            hasRoom: true
+        )
+        response.isLeaving = known.isLeaving
+        // Keep no state for unknown nodes.
+        guard roster.incarnation > 0, known.links.isKnown(request.node) else { return response }
+        if known.links.heartbeatReceived(request) { markShards(of: request.node) }
+        response.troubled = known.links.troubledNodes(roster)
+        // No grant for a replica that may not know who the others are.
+        let knownChange = request.knownProcess == roster.process ? request.knownChange : 0
+        guard request.knownProcess == roster.process, knownChange >= changeCount else {
+            response.views = replicas.compactMap { $0.change > knownChange ? $0.viewEntry : nil }
+            return response
+        }
+        // R8: none for a process that is about to be dropped either.
+        response.isGranted =
+            !proposals.dropsFromAnyShard(request.node) && !known.links.isSilent(request.node)
+            && request.incarnation >= roster.incarnation(of: request.node)
+        if response.isGranted { known.grants.give(to: request.process, now: now) }
+        return response
+    }
+
+    private mutating func renewLeases() {
+        for shard in output.hasNewGrants ? Array(1...replicas.count) : output.staleLeases.sorted() { renewLease(shard) }
+    }
+
+    /// A member reads as long as every other replica lets it.
+    private mutating func renewLease(_ shard: Int) {
+        var end = MonotonicTime.zero
+        if self[shard].member != nil, !proposals.drops(known.node, from: shard), !known.roster.isReplaced,
+            isReadable(shard)
+        {
+            let others = self[shard].others(than: known.node)
+            end = known.grants.leaseEnd(from: others, acceptsAnyProcess: !known.keeps(.twins))
+            if !known.keeps(.lease), !others.isEmpty { end = MonotonicTime.max.earlier(by: 1) }
+        }
+        if exchange(&published[shard - 1].leaseEnd, with: end) != end { emit(.lease(shard, until: end)) }
+    }
+
+    // MARK: Reconciling a shard
+
+    private func isReadable(_ shard: Int) -> Bool {
+        unreadableValues.isEmpty || unreadableValues[Proposals.key(of: shard)] == nil
+    }
+
+    private func rules(for shard: Int) -> ViewRules {
+        ViewRules(self[shard], known, isInDoubt: proposals.isInDoubt(shard))
+    }
+
+    private mutating func reconcile(_ shard: Int) {
+        if known.roster.incarnation > 0, known.roster.map != nil, isReadable(shard) {
+            settleCopy(shard)
+            recoverIfNeeded(shard)
+            copyIfNeeded(shard)
+            gatherIfNeeded(shard)
+            flushIfNeeded(shard)
+            if !proposals.isInFlight(shard) {
+                switch rules(for: shard).decision {
+                case .stay: break
+                case .wait: queue.wait(shard, until: self[shard].recovery == nil ? .zero : now + known.times.heartbeat)
+                case .change: queue.change(shard)
+                }
+            }
+        }
+        publish(shard)
+    }
+
+    private mutating func publish(_ shard: Int) {
+        output.staleLeases.insert(shard)
+        let publication = Publication(self[shard], known, isBeingDropped: proposals.drops(known.node, from: shard))
+        guard publication != published[shard - 1].publication else { return }
+        // The old lease came from other replicas, so it is not valid in this view.
+        if publication.joined > 0 { emit(.lease(shard, until: .zero)) }
+        published[shard - 1] = (publication, .zero)
+        emit(.publish(shard, publication))
+    }
+
+    // MARK: Proposals (R2)
+
+    /// All changes of views go out in one write; the next ones wait for its end.
+    private mutating func propose() {
+        guard !proposals.isBusy, !queue.changing.isEmpty else { return }
+        if proposals.isPausing(at: now) {
+            for shard in queue.changing { queue.wait(shard) }
+            return
+        }
+        var changes: [RegistryChange] = []
+        for shard in queue.takeChanging() {
+            // Time has passed since the shard was queued.
+            recoverIfNeeded(shard)
+            let rules = rules(for: shard)
+            guard case .change(let next) = rules.decision else {
+                queue.wait(shard)
+                continue
+            }
+            rules.checkInvariants(of: next)
+            // R8: a replica that is about to be dropped gets no grant any more, even if the answer is lost.
+            let dropped =
+                self[shard].view?.replicas.filter { !next.replicas.contains($0) && known.keeps(.regrant) } ?? []
+            let revision = self[shard].revision
+            changes.append(proposals.add(next, of: shard, replacing: revision, dropping: dropped.map(\.node)))
+            publish(shard)
+        }
+        if !changes.isEmpty { emit(.replace(changes)) }
+    }
+
+    private mutating func proposalsEnded(_ result: Result<[RegistryOutcome], RegistryError>) {
+        switch result {
+        case .success: if proposals.hasFailed { emit(.report(.registryBack)) }
+        case .failure(let error):
+            if !proposals.hasFailed { emit(.report(.registryFailed(error.message))) }
+            emit(.readRegistry)
+        }
+        let now = now
+        for (shard, outcome) in proposals.end(result, now: now) {
+            queue.mark(shard)
+            switch outcome {
+            case .written(let view, let entry): learn(view, of: shard, from: entry)
+            case .conflict(let entry?): take(entry)
+            case .conflict(nil), .failed: break
+            }
+        }
+    }
+
+    // MARK: Kept copies (R15, R16)
+
+    /// Sets a kept copy aside, or erases it, if the shard's view allows that.
+    private mutating func settleCopy(_ shard: Int) {
+        let replica = self[shard]
+        guard let copy = replica.outsider?.copy, copy == .kept || copy == .inTheWay else { return }
+        guard let view = replica.view else { return setAside(shard, view: 0) }
+        if view.members.isEmpty { return eraseCopy(shard) }
+        // A recovery may need the copy, unless an earlier one has abandoned it.
+        let newest = lookUpCopy(shard)?.newest ?? .none
+        if view.hasAbandoned(newest), known.keeps(.setAside) { return setAside(shard, view: view.number) }
+        if ShardRecovery.isNeeded(in: view, known) { return queue.wait(shard, until: now + known.times.heartbeat) }
+        // R12: the registry has lost the views that filled the copy.
+        if newest.view > view.number, known.keeps(.setAside) { return setAside(shard, view: view.number) }
+        if replica.isCandidate || view.member(known.node) != nil { return }
+        let isListed = view.former.contains { $0.replica.node == known.node }
+        if copy == .inTheWay || !isListed && !known.roster.owners(of: shard).contains(known.node) { eraseCopy(shard) }
+    }
+
+    private mutating func setAside(_ shard: Int, view: UInt64) {
+        self[shard].outsider?.copy = .beingSetAside
+        emit(.setAside(shard: shard, view: view, incarnation: known.roster.incarnation))
+    }
+
+    private mutating func eraseCopy(_ shard: Int) {
+        emit(.eraseCopy(shard))
+        update(shard) { $0.outsider?.copy = .none }
+    }
+
+    // MARK: Recovery (R10)
+
+    private mutating func recoverIfNeeded(_ shard: Int) {
+        guard self[shard].member == nil, let view = self[shard].view, known.wants(shard),
+            ShardRecovery.isNeeded(in: view, known)
+        else { return self[shard].recovery = nil }
+        var recovery = self[shard].recovery ?? ShardRecovery(view, of: shard, known)
+        for name in recovery.advance(known) { output.questions[name, default: []].append(shard) }
+        self[shard].recovery = recovery
+    }
+
+    private mutating func askForPositions() {
+        for (name, shards) in output.questions.sorted(by: { $0.key < $1.key }) {
+            var (request, bytes) = (GetPositionsRequest(), 0)
+            for shard in shards {
+                guard let view = self[shard].view, let entry = self[shard].viewEntry else { continue }
+                request.shards.append(.init(shard: shard, view: view.number, entry: entry))
+                bytes += entry.value.count + 64
+                guard bytes >= Self.maxQuestionBytes else { continue }
+                emit(.askForPositions(node: name, request))
+                (request, bytes) = (GetPositionsRequest(), 0)
+            }
+            if bytes > 0 { emit(.askForPositions(node: name, request)) }
+        }
+    }
+
+    /// It leaves out the shards for which this node has another view, is a member, or still sets its copy aside.
+    private mutating func answer(_ request: GetPositionsRequest) -> GetPositionsResponse {
+        var response = GetPositionsResponse(incarnation: known.roster.incarnation, intactSince: intactSince ?? 0)
+        guard response.incarnation > 0, known.roster.map != nil else { return response }
+        for question in request.shards {
+            guard let shard = existing(question.shard), self[shard].view?.number == question.view,
+                self[shard].member == nil, self[shard].outsider?.copy != .beingSetAside
+            else { continue }
+            self[shard].isCandidate = true
+            let copy = lookUpCopy(shard) ?? CopyState()
+            response.positions.append(
+                .init(
+                    shard: shard,
+                    version: copy.position.version,
+                    isMixed: copy.position.isMixed,
+                    newestVersion: copy.newest,
+                    hasWitnessedSets: copy.hasWitnessedSets
+                )
+            )
+        }
+        return response
+    }
+
+    private mutating func take(_ response: GetPositionsResponse?, to request: GetPositionsRequest, from name: String) {
+        var reports: [Int: CopyReport] = [:]
+        if let response {
+            for found in response.positions {
+                let copy = CopyState(
+                    position: CopyPosition(version: found.version, isMixed: found.isMixed),
+                    newest: found.newestVersion,
+                    hasWitnessedSets: found.hasWitnessedSets
+                )
+                reports[found.shard] = CopyReport(
+                    incarnation: response.incarnation,
+                    intactSince: response.intactSince,
+                    copy: copy
+                )
+            }
+        }
+        // An answer of a process that this node does not know yet is asked for again later.
+        let isCurrent = response?.incarnation == known.roster.incarnation(of: name)
+        for question in request.shards where self[question.shard].view?.number == question.view {
+            update(question.shard) { [now] in
+                $0.recovery?.take(isCurrent ? reports[question.shard] : nil, from: name, now: now)
+            }
+        }
+    }
+
+    private mutating func answer(_ request: RecoverRequest) -> RecoverResponse {
+        guard let shard = existing(request.shard) else {
+            return RecoverResponse(
+                text: "there is no shard \(request.shard): the cluster has \(replicas.count)",
+                applies: false
+            )
+        }
+        let (answer, changed) = RecoverJudge(replica: self[shard], known: known).judge(request)
+        if request.isConfirmed, let changed { update(shard) { $0 = changed } }
+        return answer
+    }
+
+    private mutating func cancelWriteOffs(of name: String) {
+        for index in replicas.indices { replicas[index].recovery?.cancelWriteOff(of: name) }
+    }
+
+    // MARK: A joining replica (S8, R9)
+
+    private mutating func copyIfNeeded(_ shard: Int) {
+        guard let joiner = self[shard].joiner, case .waiting(let time) = joiner.progress else { return }
+        let sources = self[shard].view?.members.map(\.node).filter(known.links.isInContact) ?? []
+        guard now >= time, copying.count < Self.maxCopies, !sources.isEmpty else { return queue.wait(shard) }
+        let (source, id) = (sources[(shard + joiner.failedAttempts) % sources.count], lastCopyID + 1)
+        lastCopyID = id
+        copying.insert(shard)
+        self[shard].joiner?.progress = .copying(source: source, id: id)
+        emit(.copy(shard: shard, joined: self[shard].joined, source: source, id: id))
+    }
+
+    private mutating func copyEnded(_ shard: Int, id: UInt64, _ result: Result<Void, RPCError>) {
+        guard var joiner = self[shard].joiner, case .copying(let source, id) = joiner.progress else { return }
+        copying.remove(shard)
+        joiner.progress = .complete
+        if case .failure(let error) = result {
+            // The source may only lack the view.
+            let isEarly = error.reason == .notReady
+            let retryAt = now + (isEarly ? Self.retryMilliseconds / 10 : Self.retryMilliseconds)
+            joiner.progress = error.reason == .memoryFull ? .outOfMemory : .waiting(until: retryAt)
+            joiner.failedAttempts += 1
+            if joiner.failedAttempts.nonzeroBitCount == 1, !isEarly || joiner.failedAttempts > 8 {
+                emit(.report(.copyFailed(shard: shard, source: source, error)))
+            }
+        }
+        update(shard) { $0.joiner = joiner }
+    }
+
+    // MARK: The primary (S7, R18)
+
+    private mutating func gatherIfNeeded(_ shard: Int) {
+        guard var takeover = self[shard].takeover, let view = self[shard].view else { return }
+        let missing = self[shard].others(than: known.node).map(\.node).filter { !takeover.answered.contains($0) }
+        if missing.isEmpty { return self[shard].completeTakeover() }
+        guard now >= takeover.retryAt else { return queue.wait(shard) }
+        for name in missing where takeover.asked.insert(name).inserted {
+            emit(.gather(shard: shard, view: view.number, node: name))
+        }
+        self[shard].takeover = takeover
+    }
+
+    /// The node runs the flush after the local actions of this step, so all later writes are durable already.
+    private mutating func flushIfNeeded(_ shard: Int) {
+        if ViewRules(self[shard], known).shouldRaise {
+            let raise: Replica.Primary.Raise = known.keeps(.raisedLevel) ? .due(.zero) : .flushed
+            self[shard].primary?.raise = raise
+        }
+        guard case .due(let time)? = self[shard].primary?.raise, let view = self[shard].view else { return }
+        guard now >= time else { return queue.wait(shard) }
+        self[shard].primary?.raise = .flushing
+        emit(.flush(shard: shard, view: view.number))
+    }
+}

@@ -1,0 +1,57 @@
+package import KVSharding
+package import KVWire
+
+/// What an operator may want to know.
+package enum ReplicationEvent: Sendable, Hashable {
+    case peerLost(node: String, silentMilliseconds: UInt64, hasEnded: Bool)
+    case peerBack(node: String)
+    case clockDiffers(node: String, milliseconds: Int64)
+    case serving(shard: Int, view: UInt64, members: [String])
+    case left(shard: Int, view: UInt64)
+    /// The others went on without this node.
+    case wasDropped(shards: [Int])
+    /// The shards go on with this node's copies, which have every acknowledged write.
+    case recovered(shards: [Int])
+    case lost(shards: [Int], RecordLoss)
+    /// A copy may have records that its shard lacks. It is at `path` now; nil = the node has no disk, so it is erased.
+    case setAside(shard: Int, records: Int, path: String?)
+    case copyFailed(shard: Int, source: String, RPCError)
+    case registryFailed(String)
+    case registryBack
+    /// This node's planner has written a map.
+    case planned(epoch: UInt64, String)
+    /// Not all records get to this node's disk; the reason is the system's.
+    case diskFails(String)
+    case diskWell
+    case memoryFull(limitBytes: Int)
+}
+
+/// What several shards have in common that may have lost acknowledged writes (R10).
+package struct RecordLoss: Sendable, Hashable {
+    package let kind: ShardView.Loss.Kind
+    /// The members that lost their records.
+    package let nodes: [String]
+    /// The node with whose older or mixed copy the shards went on.
+    private let source: String
+
+    package init(_ loss: ShardView.Loss) {
+        kind = loss.kind
+        nodes = loss.nodes
+        source = kind == .olderCopy || kind == .mixedCopy ? loss.source : ""
+    }
+
+    package var text: String {
+        switch kind {
+        case .recentWrites:
+            "recovered from the disks after a crash of \(nodes.listed); the last writes may be missing, unless they "
+                + "were durable"
+        case .olderCopy:
+            "went on with older records from \(source), since \(nodes.listed) lost records; the latest writes may be "
+                + "missing"
+        case .mixedCopy:
+            "went on with an incomplete copy from \(source), since \(nodes.listed) lost records; writes and parts of "
+                + "transactions may be missing, and deleted keys may be back"
+        case .everything: "began empty, since \(nodes.listed) lost the records"
+        }
+    }
+}

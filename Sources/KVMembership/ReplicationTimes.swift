@@ -1,0 +1,51 @@
+/// The times of the protocol, in milliseconds of the steady clock, and what has to hold between them
+/// (docs/replication.md, "Times").
+package struct ReplicationTimes: Sendable {
+    /// How long a grant lets another replica answer reads.
+    package let lease: UInt64
+    /// The part of a lease that its holder uses. The rest allows for clock drift.
+    package var held: UInt64 { lease * 94 / 100 }
+    /// Between two requests for a grant.
+    package var heartbeat: UInt64 { lease / 5 }
+    /// A node that has not answered for so long is silent.
+    package var silence: UInt64 { lease / 2 }
+    /// A node that answers, but whose own heartbeats have not arrived for so long, is silent too.
+    package var muteness: UInt64 { 3 * lease / 2 }
+    /// A node that hears less than half of the others lets them act first.
+    package var isolation: UInt64 { 3 * lease }
+    /// How long a view must have lasted before its primary hands over to a node that the map prefers.
+    package var settling: UInt64 { 3 * lease }
+    /// How long a replica may take to flush a durable write.
+    package var flush: UInt64 { 3 * lease }
+    /// A disk hangs when durable writes have waited for it so long.
+    package var diskHang: UInt64 { 2 * lease }
+    /// A disk that has lacked records for so long is behind.
+    package var diskLag: UInt64 { 5 * lease }
+    /// How long a durable shard waits after a power cut for the nodes that it can do without.
+    package var absence: UInt64 { 30 * lease }
+    /// How long a durable shard expects more writes of a lower level after one.
+    package var loweredLevel: UInt64 { 60 * lease }
+    /// About how often the timers run.
+    package static let tick: UInt64 = 50
+    /// A process whose timers have not run for so long was paused.
+    package var pause: UInt64 { max(heartbeat, 3 * Self.tick / 2) }
+    /// How long a large value may travel. Such messages have a connection of their own, so heartbeats pass them.
+    package var bulk: UInt64 { 5 * lease }
+    /// The longest that a node forwards or retries a request for a client, whatever its timeout.
+    package var longestCall: UInt64 { 20 * lease }
+    /// How long a node that was dropped waits before it joins again, at first and at most.
+    package var rejoin: ClosedRange<UInt64> { lease...8 * lease }
+    /// The same at most for a node that had no memory for its copy.
+    package var longestRejoin: UInt64 { 60 * lease }
+
+    /// - Parameter lease: at least 100.
+    package init(lease: UInt64 = 1000) {
+        self.lease = lease
+        precondition(lease >= 100, "a lease is longer than what a busy machine takes to run a thread")
+        precondition(silence >= 2 * heartbeat, "one lost heartbeat is no silence")
+        precondition(held < lease, "the holder stops before the grant is over")
+        precondition(muteness > 2 * silence + heartbeat, "a node that waits for lost answers is not mute")
+        precondition(diskHang < flush, "a replica whose disk hangs leaves before it is dropped")
+        precondition(isolation > muteness, "the larger side of a partition acts first")
+    }
+}

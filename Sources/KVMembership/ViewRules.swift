@@ -1,0 +1,291 @@
+import KVCore
+import KVSharding
+
+/// Which view a shard should have next, as a function of what this node knows.
+struct ViewRules {
+    enum Decision: Equatable {
+        case stay
+        /// No change now. Decide again later, even without new input.
+        case wait
+        case change(ShardView)
+    }
+
+    private let known: Knowledge
+    private let replica: Replica
+    /// The answer to an earlier proposal for the shard was lost.
+    private let isInDoubt: Bool
+
+    private var roster: Roster { known.roster }
+    private var links: LinkMatrix { known.links }
+    private var node: String { known.node }
+    private var owners: [String] { roster.owners(of: replica.shard) }
+
+    init(_ replica: Replica, _ known: Knowledge, isInDoubt: Bool = false) {
+        self.known = known
+        self.replica = replica
+        self.isInDoubt = isInDoubt
+    }
+
+    var decision: Decision {
+        guard roster.map != nil, roster.incarnation > 0, !roster.isReplaced else { return .stay }
+        let decision = decideReplicas()
+        guard case .change(var next) = decision else { return decision }
+        next.minMembers = minMembers(of: next)
+        if next.members.count >= next.minMembers { next.lastWritable = next.number }
+        if let view = replica.view { next.former = former(after: view, in: next) }
+        return .change(next)
+    }
+
+    /// What holds for every view that this node proposes.
+    func checkInvariants(of next: ShardView) {
+        precondition(next.number > replica.view?.number ?? 0, "R2: views follow each other")
+        precondition(Set(next.replicas.map(\.node)).count == next.replicas.count, "a node has one replica of a shard")
+        guard let view = replica.view, !view.members.isEmpty, !next.members.isEmpty else { return }
+        if next.streamStart != view.streamStart {
+            return precondition(ShardRecovery.isNeeded(in: view, known), "R10: no recovery while a member is in reach")
+        }
+        for member in next.members where !view.members.contains(member) {
+            let isComplete = member.node == node && replica.joiner?.progress == .complete
+            precondition(isComplete, "S9: only a complete replica makes itself a member")
+        }
+        for member in view.members where member.node != node && !next.members.contains(member) {
+            precondition(!mayRead(member), "R8: a member that has a grant is not dropped")
+        }
+    }
+
+    private func decideReplicas() -> Decision {
+        guard let view = replica.view, !view.members.isEmpty else { return decideWithoutMembers() }
+        guard let recovery = replica.recovery else { return decideByRole(view) }
+        if let winner = recovery.decision(known) { return recover(view, recovery.plan, with: winner) }
+        guard !recovery.plan.hasLostAllMembers, case .change(let next) = decideByRole(view) else { return .wait }
+        return .change(next)
+    }
+
+    private func decideByRole(_ view: ShardView) -> Decision {
+        var next = view
+        next.number += 1
+        switch replica.role {
+        case .outside(let outsider): return join(next, as: outsider)
+        case .joining(let joiner): return decide(next, as: joiner)
+        case .member: return decideAsMember(next, after: view)
+        }
+    }
+
+    // MARK: A new stream
+
+    /// The shard is new, or the map had given it to no node.
+    private func decideWithoutMembers() -> Decision {
+        guard known.wants(replica.shard) else { return .stay }
+        guard replica.outsider?.copy == Replica.Outsider.KeptCopy.none else { return .wait }
+        if let view = replica.view {
+            guard let mine = roster.replica(at: node, joined: view.number + 1) else { return .stay }
+            return .change(view.restarted(by: mine, at: .none, leavesGap: true))
+        }
+        // The nodes that cannot have a copy begin together. Any other one first has to settle its copy, and joins.
+        let number = ShardView.firstNumber(wallMilliseconds: known.wall.milliseconds)
+        let founders = owners.filter {
+            $0 == node || links.isInContact($0) && roster.registrations[$0]?.node.hasStartedEmpty == true
+        }
+        var first = ShardView(number: number, members: founders.compactMap { roster.replica(at: $0, joined: number) })
+        if known.isDurable, first.members.allSatisfy(\.hasDisk) { first.durableWrites = .all }
+        return .change(first)
+    }
+
+    /// R10: the winner becomes the only member.
+    private func recover(_ view: ShardView, _ plan: RecoveryPlan, with winner: RecoveryPlan.Winner) -> Decision {
+        // New versions must be above those of all copies, also if the registry has lost views.
+        let number = max(view.number, plan.newestView) + 1
+        guard let member = roster.replica(at: winner.node, joined: number) else { return .wait }
+        var next = view.restarted(by: member, at: winner.position, leavesGap: plan.leavesGap)
+        guard let kind = winner.loss else { return .change(next) }
+        let nodes = view.members.map(\.node).sorted()
+        var loss = ShardView.Loss(kind: kind, view: number, nodes: nodes, source: winner.node, wallMilliseconds: 0)
+        // A milder loss must not hide one that nobody has acknowledged.
+        if let earlier = view.loss, earlier.kind.isWorse(than: kind) { loss = earlier }
+        (loss.view, loss.wallMilliseconds) = (number, known.wall.milliseconds)
+        next.loss = loss
+        return .change(next)
+    }
+
+    // MARK: Joining (R9)
+
+    private func join(_ view: ShardView, as outsider: Replica.Outsider) -> Decision {
+        guard known.wants(replica.shard), let mine = roster.replica(at: node, joined: view.number) else { return .stay }
+        // R17: a node stays out until its disk works.
+        guard known.disk.works || !known.keeps(.failedDisk) else { return .stay }
+        // A shard that refuses writes has nothing to lose by a replica that fails again.
+        let earliest = view.hasTooFewMembers ? replica.learnedAt + known.times.rejoin.lowerBound : .max
+        guard outsider.copy != .beingSetAside, known.now >= min(earliest, outsider.joinAt) else { return .wait }
+        var next = view
+        if let earlier = view.member(node) {
+            guard roster.hasEnded(earlier.process) else { return .wait }
+            next.members.removeAll { $0 == earlier }
+        }
+        // R8: only a member that hears this node grants. Another one would drop it again.
+        let isWelcome = next.members.allSatisfy {
+            !roster.isOver($0) && links.isInContact($0.node) && known.grants.isGranted(by: $0.node, at: known.now)
+        }
+        guard isWelcome, !next.members.isEmpty else { return .wait }
+        next.joining.removeAll { $0.node == node }
+        next.joining.append(mine)
+        return .change(next)
+    }
+
+    private func decide(_ view: ShardView, as joiner: Replica.Joiner) -> Decision {
+        guard let mine = view.joiner(node) else { preconditionFailure("the view names a joining replica") }
+        var next = view
+        next.joining.removeAll { $0 == mine }
+        if !known.wants(replica.shard) || joiner.progress == .outOfMemory || leavesForDisk(view) {
+            return .change(next)
+        }
+        guard joiner.progress == .complete else { return .stay }
+        next.members.append(mine)
+        return .change(next)
+    }
+
+    // MARK: A member
+
+    private func decideAsMember(_ unchanged: ShardView, after view: ShardView) -> Decision {
+        var next = unchanged
+        // The map gives the shard to no node.
+        if owners.isEmpty {
+            (next.members, next.joining) = ([], [])
+            return .change(next)
+        }
+        var waits = dropFaultyReplicas(from: &next)
+        if replica.primary?.mayHandOver == true, let members = preferredOrder { next.members = members }
+        if !known.wants(replica.shard) && isReplaced(in: next) || leavesForDisk(next) {
+            if next.members[0].node == node {
+                // S7: it hands over in one view and goes in the next.
+                next.members.append(next.members.removeFirst())
+            } else if replica.owesHandover {
+                waits = true
+            } else {
+                next.members.removeAll { $0.node == node }
+            }
+        }
+        var isDue = isInDoubt  // Even the same replicas supersede a proposal whose outcome is unknown.
+        if let primary = replica.primary {
+            if primary.raiseAbove >= view.number { (next.number, isDue) = (primary.raiseAbove + 1, true) }
+            if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
+            next.durableWrites = durableWrites(after: view, in: next, primary)
+            // Only a new view ends a raise, also one that is no longer wanted.
+            if primary.raise == .flushed || primary.raise != .none && !known.isDurable { isDue = true }
+            if minMembers(of: next) != view.minMembers || !view.former.isEmpty && isComplete(next) { isDue = true }
+        }
+        return isDue || next != unchanged ? .change(next) : waits ? .wait : .stay
+    }
+
+    /// R8: wait, then drop.
+    /// - Returns: whether a faulty replica has to stay for now.
+    private func dropFaultyReplicas(from next: inout ShardView) -> Bool {
+        var waits = false
+        func drops(_ other: ShardView.Replica, if isDue: () -> Bool) -> Bool {
+            guard other.node != node, roster.isOver(other) || links.isSilent(other.node) else { return false }
+            if isDue() { return true }
+            waits = true
+            return false
+        }
+        next.members.removeAll { member in
+            drops(member) {
+                !mayRead(member)
+                    && (roster.isOver(member) || links.blames(member, learnedAt: replica.learnedAt, roster))
+            }
+        }
+        next.joining.removeAll { joiner in
+            drops(joiner) { roster.isOver(joiner) || !links.mayBeNew(joiner, learnedAt: replica.learnedAt) }
+        }
+        return waits
+    }
+
+    /// Only this node's own grants count: it became a member after all replicas had taken on a view that names it (S9),
+    /// so none of them has a lease without its grant.
+    private func mayRead(_ member: ShardView.Replica) -> Bool {
+        !roster.hasEnded(member.process) && known.grants.isValid(for: member, at: known.now) && known.keeps(.wait)
+    }
+
+    private func isReplaced(in view: ShardView) -> Bool {
+        guard view.members.count > 1 else { return false }
+        // A process that ends need not wait for a node that is away.
+        return owners.allSatisfy { $0 == node || view.member($0) != nil } || known.isLeaving && view.joining.isEmpty
+    }
+
+    private func leavesForDisk(_ view: ShardView) -> Bool { replica.hasFailedDisk && known.mayLeaveForDisk(node, view) }
+
+    /// The members in the map's order, if this node is the primary and should hand over to the first of them now (S7).
+    var preferredOrder: [ShardView.Replica]? {
+        guard replica.primary != nil, known.now >= replica.learnedAt + known.times.settling, let view = replica.view,
+            owners.first != node, !known.isLeaving
+        else { return nil }
+        let members = owners.compactMap(view.member)
+        guard members.count == view.members.count, members[0].node != node else { return nil }
+        // The next primary needs an answer from every replica.
+        let areWell = replica.others(than: node).allSatisfy { other in
+            let condition = links.condition(of: other.node)
+            return links.isInContact(other.node) && !roster.isOver(other) && !condition.isLeaving
+                && !condition.isDiskBehind
+        }
+        return areWell ? members : nil
+    }
+
+    // MARK: Durable writes (R18)
+
+    /// Whether this node is the primary, and should begin to make all of the shard's writes durable.
+    var shouldRaise: Bool {
+        guard let primary = replica.primary, primary.raise == .none, known.isDurable, let view = replica.view,
+            view.durableWrites != .all, !view.hasTooFewMembers, view.replicas.allSatisfy(\.hasDisk)
+        else { return false }
+        return view.durableWrites == .onRequest
+            || known.now >= (primary.loweredAt ?? replica.learnedAt) + known.times.loweredLevel
+    }
+
+    private func durableWrites(after view: ShardView, in next: ShardView, _ primary: Replica.Primary)
+        -> ShardView.DurableWrites
+    {
+        guard known.isDurable else { return .onRequest }
+        let isLowered = primary.loweredAt.map { known.now < $0 + known.times.loweredLevel } ?? false
+        let wanted: ShardView.DurableWrites = isLowered ? .byDefault : .all
+        // Only the replicas of this view have flushed, so the next one must not rest on former ones.
+        let hasFlushed = primary.raise == .flushed && next.members.count >= minMembers(of: next)
+        return hasFlushed || view.durableWrites == .all ? wanted : view.durableWrites
+    }
+
+    // MARK: What follows from the replicas
+
+    /// The map's minimum. A raised one counts once the shard has reached it, so that no planned change stops writes. A
+    /// new stream has it from the start.
+    private func minMembers(of next: ShardView) -> Int {
+        let wanted = roster.map?.minMembers(of: replica.shard) ?? 1
+        guard let view = replica.view, next.streamStart == view.streamStart else { return wanted }
+        return min(wanted, max(view.minMembers, view.members.count, next.members.count))
+    }
+
+    /// R15: the replicas that keep their copies outside of the view `next`.
+    private func former(after view: ShardView, in next: ShardView) -> [ShardView.Former] {
+        if isComplete(next) { return [] }
+        var former = view.former
+        for old in view.replicas where !next.replicas.contains(old) {
+            let wasMember = view.members.contains(old)
+            if !wasMember, former.contains(where: { $0.replica.node == old.node && roster.hasCopy($0.replica) }) {
+                continue
+            }
+            former.removeAll { $0.replica.node == old.node }
+            former.append(
+                .init(replica: old, leftIn: wasMember ? next.number : 0, wallMilliseconds: known.wall.milliseconds)
+            )
+        }
+        return former.filter { former in
+            let old = former.replica
+            let hasEnded = roster.isOver(old) || old.node == node && known.isLeaving
+            return (old.hasDisk || !hasEnded) && next.member(old.node) == nil
+                && replica.recovery?.writtenOff.contains(old.node) != true
+        }
+    }
+
+    /// All nodes that the map wants are members, so no other copy is needed.
+    private func isComplete(_ view: ShardView) -> Bool { owners.allSatisfy { view.member($0) != nil } }
+}
+
+extension ShardView.Loss.Kind {
+    fileprivate func isWorse(than other: Self) -> Bool { Self.allCases.last { $0 == self || $0 == other } != other }
+}
