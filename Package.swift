@@ -55,10 +55,11 @@ let package = Package(
         .module("KVRegistry", ["KVCore", "CLinux", .nioCore, .nioPosix, .nioHTTP1]),
 
         // Layer 3
+        .module("KVMembership", ["KVCore", "KVWire", "KVSharding", "KVRegistry"]),
         .module(
             "KVNode",
             [
-                "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
+                "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog", "KVMembership",
                 "CKeyValueProto", "CProtobufC",
             ]
         ),
@@ -88,7 +89,8 @@ let package = Package(
             "ShardKVServer",
             [
                 "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
-                "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", .logging, .nioCore, .nioHTTP1, .nioPosix,
+                "KVMembership", "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", .logging, .nioCore, .nioHTTP1,
+                .nioPosix,
             ],
             resources: [.embedInCode("Admin/page.html")]
         ),
@@ -132,6 +134,7 @@ let package = Package(
         .unitTests("KVWireTests", ["CKeyValueProto", "ConformanceVectors", "KVCore", "KVWire", "TestCluster"]),
         .unitTests("KVShardingTests", ["ConformanceVectors", "KVCore", "KVSharding", "PlannerModel", "TestCluster"]),
         .unitTests("KVSecurityTests", ["COpenSSL", "KVSecurity", "TestCluster"]),
+        .unitTests("KVMembershipTests", ["KVCore", "KVMembership", "KVRegistry", "KVSharding", "KVWire"]),
         .unitTests("KVStorageTests", ["KVCore", "KVStorage"]),
         // A process that writes to a registry until it is killed.
         .program("RegistryWorker", ["KVRegistry"], path: "Tests/Support/RegistryWorker"),
@@ -146,7 +149,7 @@ let package = Package(
             "KVNodeTests",
             [
                 "Fuzzing", "KVCore", "KVHistory", "KVWire", "KVSecurity", "KVSharding", "KVStorage", "KVRegistry",
-                "KVNode", "KVDiskLog", "SimulatedDisk",
+                "KVMembership", "KVNode", "KVDiskLog", "SimulatedDisk",
             ]
         ),
         // Whole clusters in one thread, on a simulated network.
@@ -154,7 +157,7 @@ let package = Package(
             "Simulation",
             [
                 "KVCore", "KVHistory", "KVRegistry", "KVSecurity", "KVWire", "KVSharding", "KVStorage", "KVDiskLog",
-                "KVNode", "KVClient", "SimulatedDisk",
+                "KVMembership", "KVNode", "KVClient", "SimulatedDisk",
             ]
         ),
         // Runs simulated histories from the command line: scripts/simulate.sh.
@@ -169,7 +172,7 @@ let package = Package(
         ),
         .unitTests(
             "SimulationTests",
-            ["KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVNode", "Simulation"]
+            ["KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVMembership", "KVNode", "Simulation"]
         ),
         .unitTests("KVClientTests", ["KVCore", "KVWire", "KVSharding", "KVClient"]),
         .unitTests(

@@ -29,6 +29,7 @@ NOT_GENERATED = {"CallId": "CallID", "SetResponse": "MutationResponse", "DeleteR
 # Two words are an argument's label and its name.
 FIELD_NAMES = {
     "GatherResponse.now_ms": "now",
+    "GetPositionsResponse.Position.mixed": "isMixed",
     "GetStatusResponse.draining": "isDraining",
     "GetStatusResponse.num_shards": "shardCount",
     "HeartbeatRequest.unanswered": "isUnanswered",

@@ -2377,6 +2377,108 @@ void   kv__gather_response__free_unpacked
   assert(message->base.descriptor == &kv__gather_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__get_positions_request__shard__init
+                     (Kv__GetPositionsRequest__Shard         *message)
+{
+  static const Kv__GetPositionsRequest__Shard init_value = KV__GET_POSITIONS_REQUEST__SHARD__INIT;
+  *message = init_value;
+}
+void   kv__get_positions_request__init
+                     (Kv__GetPositionsRequest         *message)
+{
+  static const Kv__GetPositionsRequest init_value = KV__GET_POSITIONS_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__get_positions_request__get_packed_size
+                     (const Kv__GetPositionsRequest *message)
+{
+  assert(message->base.descriptor == &kv__get_positions_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__get_positions_request__pack
+                     (const Kv__GetPositionsRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__get_positions_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__get_positions_request__pack_to_buffer
+                     (const Kv__GetPositionsRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__get_positions_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__GetPositionsRequest *
+       kv__get_positions_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__GetPositionsRequest *)
+     protobuf_c_message_unpack (&kv__get_positions_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__get_positions_request__free_unpacked
+                     (Kv__GetPositionsRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__get_positions_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__get_positions_response__position__init
+                     (Kv__GetPositionsResponse__Position         *message)
+{
+  static const Kv__GetPositionsResponse__Position init_value = KV__GET_POSITIONS_RESPONSE__POSITION__INIT;
+  *message = init_value;
+}
+void   kv__get_positions_response__init
+                     (Kv__GetPositionsResponse         *message)
+{
+  static const Kv__GetPositionsResponse init_value = KV__GET_POSITIONS_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__get_positions_response__get_packed_size
+                     (const Kv__GetPositionsResponse *message)
+{
+  assert(message->base.descriptor == &kv__get_positions_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__get_positions_response__pack
+                     (const Kv__GetPositionsResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__get_positions_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__get_positions_response__pack_to_buffer
+                     (const Kv__GetPositionsResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__get_positions_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__GetPositionsResponse *
+       kv__get_positions_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__GetPositionsResponse *)
+     protobuf_c_message_unpack (&kv__get_positions_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__get_positions_response__free_unpacked
+                     (Kv__GetPositionsResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__get_positions_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 static const ProtobufCFieldDescriptor kv__get_request__field_descriptors[5] =
 {
   {
@@ -4543,24 +4645,20 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor =
   (ProtobufCMessageInit) kv__get_shard_contents_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue kv__shard_copy__part__enum_values_by_number[5] =
+static const ProtobufCEnumValue kv__shard_copy__part__enum_values_by_number[3] =
 {
   { "RECORDS", "KV__SHARD_COPY__PART__RECORDS", 0 },
   { "DIGESTS", "KV__SHARD_COPY__PART__DIGESTS", 1 },
   { "CALLS", "KV__SHARD_COPY__PART__CALLS", 2 },
-  { "KEPT", "KV__SHARD_COPY__PART__KEPT", 3 },
-  { "WITNESSED", "KV__SHARD_COPY__PART__WITNESSED", 4 },
 };
 static const ProtobufCIntRange kv__shard_copy__part__value_ranges[] = {
-{0, 0},{0, 5}
+{0, 0},{0, 3}
 };
-static const ProtobufCEnumValueIndex kv__shard_copy__part__enum_values_by_name[5] =
+static const ProtobufCEnumValueIndex kv__shard_copy__part__enum_values_by_name[3] =
 {
   { "CALLS", 2 },
   { "DIGESTS", 1 },
-  { "KEPT", 3 },
   { "RECORDS", 0 },
-  { "WITNESSED", 4 },
 };
 const ProtobufCEnumDescriptor kv__shard_copy__part__descriptor =
 {
@@ -4569,9 +4667,9 @@ const ProtobufCEnumDescriptor kv__shard_copy__part__descriptor =
   "Part",
   "Kv__ShardCopy__Part",
   "kv",
-  5,
+  3,
   kv__shard_copy__part__enum_values_by_number,
-  5,
+  3,
   kv__shard_copy__part__enum_values_by_name,
   1,
   kv__shard_copy__part__value_ranges,
@@ -6313,7 +6411,7 @@ const ProtobufCMessageDescriptor kv__get_view_request__descriptor =
   (ProtobufCMessageInit) kv__get_view_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__recover_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor kv__recover_request__field_descriptors[4] =
 {
   {
     "shard",
@@ -6351,8 +6449,21 @@ static const ProtobufCFieldDescriptor kv__recover_request__field_descriptors[3] 
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "acknowledged_view",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RecoverRequest, acknowledged_view),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__recover_request__field_indices_by_name[] = {
+  3,   /* field[3] = acknowledged_view */
   2,   /* field[2] = confirmed */
   0,   /* field[0] = shard */
   1,   /* field[1] = without */
@@ -6360,7 +6471,7 @@ static const unsigned kv__recover_request__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__recover_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__recover_request__descriptor =
 {
@@ -6370,7 +6481,7 @@ const ProtobufCMessageDescriptor kv__recover_request__descriptor =
   "Kv__RecoverRequest",
   "kv",
   sizeof(Kv__RecoverRequest),
-  3,
+  4,
   kv__recover_request__field_descriptors,
   kv__recover_request__field_indices_by_name,
   1,  kv__recover_request__number_ranges,
@@ -7344,6 +7455,262 @@ const ProtobufCMessageDescriptor kv__gather_response__descriptor =
   (ProtobufCMessageInit) kv__gather_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor kv__get_positions_request__shard__field_descriptors[3] =
+{
+  {
+    "shard",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPositionsRequest__Shard, shard),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "view",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPositionsRequest__Shard, view),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "entry",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPositionsRequest__Shard, entry),
+    &kv__registry_entry__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_positions_request__shard__field_indices_by_name[] = {
+  2,   /* field[2] = entry */
+  0,   /* field[0] = shard */
+  1,   /* field[1] = view */
+};
+static const ProtobufCIntRange kv__get_positions_request__shard__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__get_positions_request__shard__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetPositionsRequest.Shard",
+  "Shard",
+  "Kv__GetPositionsRequest__Shard",
+  "kv",
+  sizeof(Kv__GetPositionsRequest__Shard),
+  3,
+  kv__get_positions_request__shard__field_descriptors,
+  kv__get_positions_request__shard__field_indices_by_name,
+  1,  kv__get_positions_request__shard__number_ranges,
+  (ProtobufCMessageInit) kv__get_positions_request__shard__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_positions_request__field_descriptors[1] =
+{
+  {
+    "shards",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetPositionsRequest, n_shards),
+    offsetof(Kv__GetPositionsRequest, shards),
+    &kv__get_positions_request__shard__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_positions_request__field_indices_by_name[] = {
+  0,   /* field[0] = shards */
+};
+static const ProtobufCIntRange kv__get_positions_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor kv__get_positions_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetPositionsRequest",
+  "GetPositionsRequest",
+  "Kv__GetPositionsRequest",
+  "kv",
+  sizeof(Kv__GetPositionsRequest),
+  1,
+  kv__get_positions_request__field_descriptors,
+  kv__get_positions_request__field_indices_by_name,
+  1,  kv__get_positions_request__number_ranges,
+  (ProtobufCMessageInit) kv__get_positions_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_positions_response__position__field_descriptors[5] =
+{
+  {
+    "shard",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPositionsResponse__Position, shard),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPositionsResponse__Position, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "mixed",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPositionsResponse__Position, mixed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "newest_version",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPositionsResponse__Position, newest_version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_witnessed_sets",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPositionsResponse__Position, has_witnessed_sets),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_positions_response__position__field_indices_by_name[] = {
+  4,   /* field[4] = has_witnessed_sets */
+  2,   /* field[2] = mixed */
+  3,   /* field[3] = newest_version */
+  0,   /* field[0] = shard */
+  1,   /* field[1] = version */
+};
+static const ProtobufCIntRange kv__get_positions_response__position__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor kv__get_positions_response__position__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetPositionsResponse.Position",
+  "Position",
+  "Kv__GetPositionsResponse__Position",
+  "kv",
+  sizeof(Kv__GetPositionsResponse__Position),
+  5,
+  kv__get_positions_response__position__field_descriptors,
+  kv__get_positions_response__position__field_indices_by_name,
+  1,  kv__get_positions_response__position__number_ranges,
+  (ProtobufCMessageInit) kv__get_positions_response__position__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_positions_response__field_descriptors[3] =
+{
+  {
+    "incarnation",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPositionsResponse, incarnation),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "intact_since",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPositionsResponse, intact_since),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "positions",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetPositionsResponse, n_positions),
+    offsetof(Kv__GetPositionsResponse, positions),
+    &kv__get_positions_response__position__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_positions_response__field_indices_by_name[] = {
+  0,   /* field[0] = incarnation */
+  1,   /* field[1] = intact_since */
+  2,   /* field[2] = positions */
+};
+static const ProtobufCIntRange kv__get_positions_response__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__get_positions_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetPositionsResponse",
+  "GetPositionsResponse",
+  "Kv__GetPositionsResponse",
+  "kv",
+  sizeof(Kv__GetPositionsResponse),
+  3,
+  kv__get_positions_response__field_descriptors,
+  kv__get_positions_response__field_indices_by_name,
+  1,  kv__get_positions_response__number_ranges,
+  (ProtobufCMessageInit) kv__get_positions_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCEnumValue kv__durability__enum_values_by_number[4] =
 {
   { "OF_SERVER", "KV__DURABILITY__OF_SERVER", 0 },
@@ -7613,16 +7980,18 @@ void kv__kv__init (Kv__Kv_Service *service,
                                      &kv__kv__descriptor,
                                      (ProtobufCServiceDestroy) destroy);
 }
-static const ProtobufCMethodDescriptor kv__peer__method_descriptors[5] =
+static const ProtobufCMethodDescriptor kv__peer__method_descriptors[6] =
 {
   { "Introduce", &kv__introduce_request__descriptor, &kv__introduce_response__descriptor },
   { "Heartbeat", &kv__heartbeat_request__descriptor, &kv__heartbeat_response__descriptor },
   { "Store", &kv__store_request__descriptor, &kv__store_response__descriptor },
   { "Gather", &kv__gather_request__descriptor, &kv__gather_response__descriptor },
   { "PassOn", &kv__set_request__descriptor, &kv__set_response__descriptor },
+  { "GetPositions", &kv__get_positions_request__descriptor, &kv__get_positions_response__descriptor },
 };
 const unsigned kv__peer__method_indices_by_name[] = {
   3,        /* Gather */
+  5,        /* GetPositions */
   1,        /* Heartbeat */
   0,        /* Introduce */
   4,        /* PassOn */
@@ -7635,7 +8004,7 @@ const ProtobufCServiceDescriptor kv__peer__descriptor =
   "Peer",
   "Kv__Peer",
   "kv",
-  5,
+  6,
   kv__peer__method_descriptors,
   kv__peer__method_indices_by_name
 };
@@ -7678,6 +8047,14 @@ void kv__peer__pass_on(ProtobufCService *service,
 {
   assert(service->descriptor == &kv__peer__descriptor);
   service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__peer__get_positions(ProtobufCService *service,
+                             const Kv__GetPositionsRequest *input,
+                             Kv__GetPositionsResponse_Closure closure,
+                             void *closure_data)
+{
+  assert(service->descriptor == &kv__peer__descriptor);
+  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__peer__init (Kv__Peer_Service *service,
                      Kv__Peer_ServiceDestroy destroy)

@@ -94,6 +94,9 @@ struct ColdMethod: Sendable {
             return nil
         },
         "kv.Peer.Heartbeat": unary(.medium) { (handler, request: HeartbeatRequest, now) in handler.heartbeat(request) },
+        "kv.Peer.GetPositions": unary(.medium) { (handler, request: GetPositionsRequest, now) in
+            handler.node.positions(request)
+        },
         "kv.Peer.Gather": unary(.medium) { (handler, request: GatherRequest, now) throws(RPCError) in
             try handler.gather(request, now: now)
         },

@@ -50,8 +50,6 @@ final class ContentsAnswer: LongAnswer {
             request.maxPageBytes == 0 ? (.max, .max) : (min(request.maxPageBytes, Self.maxPageBytes), pageSteps)
     }
 
-    private var isKept: Bool { request.copy?.part == .kept }
-
     func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
         if start == nil {
             start = output.count
@@ -80,7 +78,6 @@ final class ContentsAnswer: LongAnswer {
     private func scan(from position: ScanCursor, now: MonotonicTime) throws(RPCError) -> GetShardContentsResponse {
         var part = GetShardContentsResponse()
         let buckets = request.copy.flatMap { $0.buckets.isEmpty ? nil : BucketSet(bits: $0.buckets) }
-        let wall = isKept && handler.node.isByWallClock(store, of: request.shard) ? handler.node.environment.wall : nil
         let since = request.copy?.since ?? .none
         let budget = request.copy == nil ? NodeHandler.stepBudget : 16 * NodeHandler.stepBudget
         let isThere = handler.withStores {
@@ -94,7 +91,7 @@ final class ContentsAnswer: LongAnswer {
                 } else if record.kind != .live || record.isExpired(at: now) {
                     return false
                 }
-                part.values.append(wall.map { ShardValue(record, now: $0) } ?? ShardValue(record, now: now))
+                part.values.append(ShardValue(record, now: now))
                 bytesLeft -= record.key.count + record.value.count
                 return true
             }
@@ -106,9 +103,8 @@ final class ContentsAnswer: LongAnswer {
     }
 
     private var isStillThere: Bool {
-        if isKept { return !store.isRetired.load(ordering: .sequentiallyConsistent) }
         // The next replica may have the same store.
-        return handler.withStream(request.shard) { $0.generation == generation }
+        handler.withStream(request.shard) { $0.generation == generation }
     }
 
     /// A page ends with the record that fills it. If that record is very large, it gets a page of its own.
@@ -128,16 +124,13 @@ final class ContentsAnswer: LongAnswer {
         }
         end.append(to: output)
         handler.frames.endFrame(frame.requestID, from: start!, in: output)
-        if isKept { return }
         handler.holdPage(frame, from: start!, in: output, of: request.shard, generation, until: newest, now: now)
     }
 }
 
 extension ShardValue {
     /// A copy of a record in memory.
-    /// - Parameter now: by the clock of its deadline.
-    /// - Parameter now: by the clock of the record's deadline. That is the wall clock for a record from the disk.
-    init(_ record: RecordView, now: some Instant) {
+    init(_ record: RecordView, now: MonotonicTime) {
         self.init(
             key: Array(record.key),
             value: Array(record.value),

@@ -1,3 +1,4 @@
+import KVMembership
 import KVSharding
 import Synchronization
 
@@ -11,7 +12,7 @@ package struct ReplicationGauges: Sendable, Hashable {
 
     /// Shards with a replica here that lack another one which the shard map wants.
     package var underReplicatedShards = 0
-    /// Shards that began empty because all that had them had lost their records.
+    /// Shards that may have lost acknowledged writes, until an operator acknowledges that.
     package var emptiedShards = 0
     /// The keys and values that copies have brought since the start, in bytes.
     package var copiedBytes = 0
@@ -23,17 +24,17 @@ package struct ReplicationGauges: Sendable, Hashable {
 
 extension Node {
     package var replicationGauges: ReplicationGauges {
-        let coordinator = replication.withLock { $0 }
         var gauges = ReplicationGauges()
-        guard let map = coordinator.map else { return gauges }
-        gauges.underReplicatedShards = coordinator.replicas.count { replica in
-            guard replica.joined > 0, let view = replica.view else { return false }
-            return map.members(of: replica.shard).contains { view.member($0) == nil }
-        }
         gauges.copiedBytes = copies.receivedBytes.load(ordering: .relaxed)
-        gauges.emptiedShards = coordinator.lossCount
-        for peer in coordinator.peers where map.nodes[peer.name] != nil {
-            gauges.peers[peer.name] = .init(isUp: !peer.isReported, clockAheadMilliseconds: peer.clockAhead)
+        membership { status in
+            gauges.underReplicatedShards = status.underReplicatedCount
+            gauges.emptiedShards = status.losses.count
+            for other in status.map?.nodeNames ?? [] where other != name {
+                gauges.peers[other] = .init(
+                    isUp: !status.isLost(other),
+                    clockAheadMilliseconds: status.clockAhead(of: other) ?? 0
+                )
+            }
         }
         return gauges
     }

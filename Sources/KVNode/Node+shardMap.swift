@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVSharding
 import KVWire
 import Synchronization
@@ -6,7 +7,7 @@ import Synchronization
 extension Node {
     /// The map in force and the views, for clients that were started with the addresses of servers.
     func shardMap(_ request: GetShardMapRequest) throws(RPCError) -> GetShardMapResponse {
-        let (map, epoch) = replication.withLock { ($0.map, $0.epoch) }
+        let (map, epoch) = membership { ($0.map, $0.epoch) }
         guard let map else {
             let waiting = policy.map { ": the first one waits until \($0.nodeCount) nodes run and reach each other" }
             throw RPCError(

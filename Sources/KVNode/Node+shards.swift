@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVSharding
 import KVStorage
 import KVWire
@@ -53,8 +54,8 @@ extension Node {
         withStream(shard) { stream in
             let (gate, generation, loops) = (stream.gate, stream.generation + 1, stream.loops)
             var old: KeptCopy?
-            if let store = stream.store {
-                old = KeptCopy(store: store, position: stream.position, mark: stream.markAtEnd)
+            if let store = stream.store, let state = stream.copyState {
+                old = KeptCopy(store: store, position: state.position, newest: state.newest, mark: stream.markAtEnd)
             }
             stream.countCallBytes(isEnding: true)
             stream = ShardStream(
@@ -81,7 +82,10 @@ extension Node {
         table.settings.clockOffset.set(wall: environment.wall, at: context.now)
         let keepsHouse = upkeep.beginHousekeeping(now: context.now)
         if keepsHouse { table.settings.interests.forgetUnused(now: context.now) }
+        var lowered: [Int] = []
+        defer { if !lowered.isEmpty { step(.levelLowered(lowered)) } }
         for shard in 1...shardCount where table.store(shard) != nil {
+            if table.gate(shard).pointee.hasLoweredWrite.exchange(false, ordering: .relaxed) { lowered.append(shard) }
             if table.gate(shard).pointee.hasWitnessed.load(ordering: .relaxed) { passOnOverdueSets(of: shard) }
             guard keepsHouse else { continue }
             let usedUpView = withStream(shard) { stream in

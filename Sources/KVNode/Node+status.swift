@@ -1,4 +1,5 @@
 package import KVCore
+import KVMembership
 import KVSharding
 import KVStorage
 package import KVWire
@@ -43,7 +44,7 @@ extension Node {
             cluster: cluster.name,
             registry: info.registry,
             problems: problems.map(\.report),
-            peers: replication.withLock { $0.peerStatuses }
+            peers: membership { $0.peers }
         )
         status.connections = statusInputs.connections
         status.settings = settings.report
@@ -56,7 +57,7 @@ extension Node {
         var problems = inputs.problems.sorted { $0.key < $1.key }.flatMap(\.value)
         problems += [diskProblem, memoryProblem, servingProblem].compactMap(\.self) + asideProblems
         if !inputs.mapError.isEmpty { problems.append(.mapRefused(at: name, inputs.mapError)) }
-        return (problems + replication.withLock { $0.problems }).merged
+        return (problems + membershipProblems).merged
     }
 
     /// From 90 % of the limit on.
@@ -76,31 +77,18 @@ extension Node {
     package func setConnections(_ usage: ConnectionUsage) { info.statusInputs.withLock { $0.connections = usage } }
 
     /// What this node does with a shard.
-    package func state(of shard: Int) -> ShardState {
-        replication.withLock { $0.state(of: $0.replicas[shard - 1]) }
-    }
+    package func state(of shard: Int) -> ShardState { membership { $0.state(of: shard) } }
 
     /// Without the digest and what `measure` adds; nil = this node has nothing to do with the shard.
     func status(of shard: Int, now: MonotonicTime) -> ShardStatus? {
-        let copy = copies.progress(of: shard)
-        return replication.withLock { coordinator in
-            let replica = coordinator.replicas[shard - 1]
-            let state = coordinator.state(of: replica)
-            if state == .absent { return nil }
-            var status = ShardStatus(shard: shard, state: state)
-            let view = coordinator.clientView(replica)
-            status.view = view.number
-            status.members = view.members
-            status.joining = view.joining
-            status.awaited = coordinator.awaited(replica)
-            if let copy {
-                status.copiedKeys = UInt64(copy.keys)
-                status.copiedBytes = UInt64(copy.bytes)
-                status.source = copy.source
-                status.copyElapsedMilliseconds = now.milliseconds(since: copy.startedAt)
-            }
-            return status
+        guard var status = membership({ $0.status(of: shard) }) else { return nil }
+        if let copy = copies.progress(of: shard) {
+            status.copiedKeys = UInt64(copy.keys)
+            status.copiedBytes = UInt64(copy.bytes)
+            status.source = copy.source
+            status.copyElapsedMilliseconds = now.milliseconds(since: copy.startedAt)
         }
+        return status
     }
 
     /// Adds what the shard holds. To be called where no store is released.

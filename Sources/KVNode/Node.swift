@@ -1,5 +1,6 @@
 import KVCore
 package import KVDiskLog
+package import KVMembership
 import KVSecurity
 package import KVSharding
 package import KVStorage
@@ -92,6 +93,7 @@ package final class Node: Sendable {
         self.log = log.map {
             NodeLog(
                 $0,
+                process: process,
                 routing: cluster.routing,
                 asideFolder: asideFolder,
                 now: environment.now
@@ -101,17 +103,6 @@ package final class Node: Sendable {
         proofs = MembershipProofs(secret: ClusterSecret(cluster.secret))
         let startedAt = environment.now
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: startedAt)
-        replication = Mutex(
-            ReplicationCoordinator(
-                node: name,
-                process: process,
-                shardCount: cluster.shardCount,
-                times: times,
-                ablations: ablations,
-                copies: found?.origins ?? [:],
-                now: startedAt
-            )
-        )
         directory = ShardDirectory(node: name, shardCount: cluster.shardCount)
         forwarder = Forwarder(
             directory: directory,
@@ -133,6 +124,28 @@ package final class Node: Sendable {
         )
         streams.clockOffset.set(wall: environment.wall, at: startedAt)
         table = ShardTable(shardCount: cluster.shardCount, settings: streams)
+        precondition(
+            Sweeper.tombstoneRetentionMilliseconds > times.longestCall + 2 * times.bulk,
+            "a tombstone outlives what may be under way"
+        )
+        let lookUpCopy: ReplicationCoordinator.CopyLookup = { [kept, table, inboxes] shard in
+            if let copy = kept[shard] { return copy.state }
+            let (state, loops) = table.withStream(shard) { $0.copyState }
+            if loops != 0 { inboxes.tell(loops, of: shard) }
+            return state
+        }
+        replication = Mutex(
+            ReplicationCoordinator(
+                node: name,
+                process: process,
+                shardCount: cluster.shardCount,
+                times: times,
+                disabled: ablations.ofMembership,
+                intactSince: found?.intactSince,
+                now: startedAt,
+                copies: lookUpCopy
+            )
+        )
     }
 
     deinit { table.deallocate() }

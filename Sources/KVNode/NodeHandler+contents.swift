@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVStorage
 import KVWire
 import Synchronization
@@ -19,24 +20,10 @@ extension NodeHandler {
             throw RPCError(.invalidArgument, "there is no shard \(shard); the map has 1…\(node.shardCount)")
         }
         if request.copy != nil, !mayCall(.store, frame.connection) { throw refusal(.notPeer) }
-        var (store, generation, view, isMember) = withStream(shard) {
+        let (store, generation, view, isMember) = withStream(shard) {
             ($0.store, $0.generation, $0.view, $0.role.isMember)
         }
-        if let copy = request.copy, copy.isOfKeptCopy {
-            // R10: a later process may lack the copy, and must not pass for an empty one.
-            guard node.replication.withLock({ $0.isSource(of: shard, in: copy.view) }) else {
-                throw node.directory.notReady(shard)
-            }
-            if copy.part == .witnessed {
-                frames.response(frame.requestID, try keptSet(request, now: now), to: output)
-                return nil
-            }
-            guard let kept = node.copy(of: shard)?.store else {
-                frames.response(frame.requestID, GetShardContentsResponse(), to: output)
-                return nil
-            }
-            (store, generation) = (kept, 0)
-        } else if let copy = request.copy {
+        if let copy = request.copy {
             // R9: only a member that knows the joining replica.
             guard isMember, view >= copy.view || node.ablations.contains(.copyView) else {
                 throw node.directory.notReady(shard)
@@ -72,21 +59,6 @@ extension NodeHandler {
         return ContentsAnswer(self, request, bare, store: store, generation: generation, from: cursor)
     }
 
-    /// S13: a page has one Set, so it is never too large.
-    private func keptSet(_ request: GetShardContentsRequest, now: MonotonicTime) throws(RPCError)
-        -> GetShardContentsResponse
-    {
-        let position = try cursor(request.pageToken, of: request.shard, generation: 0).position
-        let rest = (node.kept[request.shard]?.mark.sets ?? []).dropFirst(Int(clamping: position))
-        var response = GetShardContentsResponse()
-        response.values = rest.prefix(1).map { $0.value(at: now) }
-        if rest.count > 1 {
-            let next = ScanCursor(stripe: 0, position: position + 1)
-            response.nextPageToken = PageToken(incarnation: node.process, store: 0, cursor: next).bytes
-        }
-        return response
-    }
-
     /// S6: whether this replica answers a client's page itself.
     private func mayShow(_ request: GetShardContentsRequest, isRouted: Bool, now: MonotonicTime) -> Bool {
         guard table.hasLease(request.shard, now: now) else { return false }
@@ -107,7 +79,7 @@ extension NodeHandler {
         _ output: OutputBuffer
     ) throws(RPCError) {
         let token = try token(request.pageToken)
-        let maxBytes = min(request.maxPageBytes == 0 ? .max : request.maxPageBytes, limits.maxPayloadBytes / 2)
+        let maxBytes = min(request.maxPageBytes == 0 ? .max : request.maxPageBytes, settings.maxResponseBytes / 2)
         var response = GetShardContentsResponse()
         let version = try withStream(request.shard) { stream -> Result<Version, RPCError> in
             guard stream.generation == generation else { return .failure(stale(request.shard)) }

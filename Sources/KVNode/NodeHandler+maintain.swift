@@ -1,4 +1,5 @@
 package import KVCore
+import KVMembership
 import KVStorage
 import KVWire
 

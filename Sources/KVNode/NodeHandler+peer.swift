@@ -1,3 +1,4 @@
+import KVMembership
 import KVSecurity
 import KVSharding
 import KVWire

@@ -11,6 +11,8 @@ final class NodeInfo: Sendable {
         var isDraining = false
         /// By the part of the process that found them.
         var problems: [String: [Problem]] = [:]
+        /// What the last round of the planner has left undone.
+        var plannerProblems: [Problem] = []
         var connections = ConnectionUsage()
     }
 

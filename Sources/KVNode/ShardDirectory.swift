@@ -1,3 +1,4 @@
+import KVMembership
 import KVWire
 import Synchronization
 
@@ -18,6 +19,9 @@ final class ShardDirectory: Sendable {
 
     /// The newest view that the node knows.
     func view(of shard: Int) -> View? { publications.withLock { $0[shard - 1]?.redirect } }
+
+    /// See `Publication.isWaiting`. That also holds until the node has read the registry.
+    func isWaiting(for shard: Int) -> Bool { publications.withLock { $0[shard - 1]?.isWaiting ?? true } }
 
     func notReady(_ shard: Int) -> RPCError {
         let publication = publication(of: shard)

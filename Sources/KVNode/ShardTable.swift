@@ -2,16 +2,6 @@ import KVCore
 import KVStorage
 import Synchronization
 
-/// What requests may do at a replica.
-struct ReplicaRole: Hashable, Sendable {
-    /// It has every acknowledged write.
-    var isMember = false
-    /// It orders the writes: it is the view's first member, and has the entries of all other replicas.
-    var isPrimary = false
-    /// Another replica of the shard has no memory left.
-    var isFull = false
-}
-
 /// What a read needs to know of a shard, without its lock.
 struct ReadGate: ~Copyable {
     /// The address of the replica's store; 0 = the node has none. `EpochReclamation` needs its loads and stores to be
@@ -22,6 +12,8 @@ struct ReadGate: ~Copyable {
     let commit = Atomic<UInt64>(0)
     /// The replica witnesses a Set of some key.
     let hasWitnessed = Atomic(false)
+    /// Since the last tick, a write has named a lower level than the shard's (R18).
+    let hasLoweredWrite = Atomic(false)
 }
 
 /// The streams of all shards, each under a lock of its own. Owned by a `Node`.

@@ -1,4 +1,4 @@
-import KVCore
+package import KVCore
 
 /// The replicas of a shard. The registry has one sequence of views for each shard. A compare-and-set replaces each view
 /// by the next (R2).
@@ -11,29 +11,31 @@ package struct ShardView: Sendable, Hashable {
         package var incarnation: UInt64
         /// Tells whether the system knows that the replica's process has ended.
         package var process: UInt64
-        /// The number of the view in which it joined; 0 = its copy lacks records of the shard.
+        /// The number of the view in which it joined.
         package var joined: UInt64
-        /// Its process writes to a disk.
-        package var hasDisk: Bool
+        /// The id of the data directory that its process writes to; nil = it has none.
+        package var disk: UInt64?
+        package var unknownFields = UnknownFields()
 
-        package var isOutdated: Bool { joined == 0 }
+        package var hasDisk: Bool { disk != nil }
 
-        package init(node: String, incarnation: UInt64, process: UInt64, joined: UInt64, hasDisk: Bool = false) {
+        package init(node: String, incarnation: UInt64, process: UInt64, joined: UInt64, disk: UInt64? = nil) {
             self.node = node
             self.incarnation = incarnation
             self.process = process
             self.joined = joined
-            self.hasDisk = hasDisk
+            self.disk = disk
         }
     }
 
-    /// A replica that has left the view, and keeps its records (R15).
+    /// A replica that has left the view, and keeps its copy (R15).
     package struct Former: Sendable, Hashable {
         package var replica: Replica
-        /// The first view without it; 0 = it never had all records.
+        /// The first view without it; 0 = it was never a member.
         package var leftIn: UInt64
         /// When it left, since 1970.
         package var wallMilliseconds: UInt64
+        package var unknownFields = UnknownFields()
 
         package init(replica: Replica, leftIn: UInt64, wallMilliseconds: UInt64) {
             self.replica = replica
@@ -42,32 +44,61 @@ package struct ShardView: Sendable, Hashable {
         }
     }
 
-    /// A recovery that went on without some member's records. An older copy that it has not merged may know more than
-    /// the shard (R16).
+    /// A recovery that may have left records behind: those between `position` and the stream that began in `view`. A
+    /// copy that has such records is set aside (R16).
     package struct Gap: Sendable, Hashable {
         package var view: UInt64
-        /// The incarnations whose copies it merged.
-        package var merged: [UInt64]
+        package var position: Version
+        package var unknownFields = UnknownFields()
 
-        package init(view: UInt64, merged: [UInt64]) {
+        package init(view: UInt64, position: Version) {
             self.view = view
-            self.merged = merged
+            self.position = position
         }
     }
 
-    /// All nodes that had all records of the shard lost them (R10).
+    /// A recovery that may have lost acknowledged writes (R10).
     package struct Loss: Sendable, Hashable {
+        /// From the mildest to the worst.
+        package enum Kind: String, Sendable, CaseIterable {
+            /// Every durable write is there. The last writes of a lower level may be missing.
+            case recentWrites
+            /// The shard went back to an earlier moment of its stream.
+            case olderCopy
+            /// The shard went on with a copy that was damaged or catching up, so transactions may be torn.
+            case mixedCopy
+            /// The shard began empty.
+            case everything
+        }
+
+        package var kind: Kind
+        /// The view that the recovery began.
+        package var view: UInt64
+        /// The members that lost their records.
         package var nodes: [String]
-        /// The nodes with whose older copies the shard went on; none = it began empty.
-        package var disks: [String]
+        /// The node with whose copy the shard went on.
+        package var source: String
         /// When, since 1970.
         package var wallMilliseconds: UInt64
+        package var unknownFields = UnknownFields()
 
-        package init(nodes: [String], disks: [String], wallMilliseconds: UInt64) {
+        package init(kind: Kind, view: UInt64, nodes: [String], source: String, wallMilliseconds: UInt64) {
+            self.kind = kind
+            self.view = view
             self.nodes = nodes
-            self.disks = disks
+            self.source = source
             self.wallMilliseconds = wallMilliseconds
         }
+    }
+
+    /// Which of the shard's acknowledged writes are on the disks of all members (R18). A primary keeps this promise,
+    /// whatever level a write names, so a recovery can rely on it.
+    package enum DurableWrites: String, Sendable {
+        /// Those that asked for it.
+        case onRequest
+        /// All but those that named a lower level.
+        case byDefault
+        case all
     }
 
     /// From 2 on: requests use 0 and 1 for "no view".
@@ -76,22 +107,28 @@ package struct ShardView: Sendable, Hashable {
     package var members: [Replica]
     /// Written, not read yet: they still copy.
     package var joining: [Replica]
-    /// Earlier replicas whose copies have what is left of the shard: the primary merges it before it answers. Empty in
-    /// most views. Each one's `process` is the one that has the copy now.
-    package var recovering: [Replica]
     /// Empty while all nodes that the map wants are members.
     package var former: [Former] = []
-    /// The shard's last gap, which every later view keeps.
-    package var gap: Gap?
-    /// The shard's last loss of records, which every later view keeps.
-    package var loss: Loss?
-    /// The number of the view in which the shard last began empty, or with outdated records.
-    package var began: UInt64
-    /// The number of the last view that followed the loss of all members' memory, with or without disks, or a time in
-    /// which the shard had no nodes; 0 = there was none.
-    package var memorySince: UInt64
     /// With fewer members than this the shard takes no writes.
     package var minMembers = 1
+    /// The number of the last view that had its minimum of members. No later view has acknowledged a write.
+    package var lastWritable: UInt64 = 0
+    package var durableWrites = DurableWrites.onRequest
+
+    /// The number of the view in which the shard's stream began: its first view, or that of its last recovery.
+    package private(set) var streamStart: UInt64
+    /// The position of the copy with which that stream began; none = it began empty.
+    package private(set) var base = Version.none
+    /// The shard had a stream before this one, whose calls it has forgotten (S5).
+    package private(set) var hasEarlierStream = false
+    /// The newest last.
+    package private(set) var gaps: [Gap] = []
+    /// Every later view keeps it, until an operator acknowledges it.
+    package var loss: Loss?
+    package var unknownFields = UnknownFields()
+
+    /// A copy that has stayed away through more recoveries than this is brought up to date like any other.
+    private static let maxGaps = 8
 
     /// The number of a shard's first view: the seconds since 2026, so that a new cluster's versions are above an older
     /// one's. A clock that is far ahead still leaves half of the numbers.
@@ -100,234 +137,143 @@ package struct ShardView: Sendable, Hashable {
         return min(max(wallMilliseconds / 1000, start + 2) - start, 1 << 31)
     }
 
-    package init(
-        number: UInt64,
-        members: [Replica],
-        joining: [Replica] = [],
-        recovering: [Replica] = [],
-        began: UInt64,
-        memorySince: UInt64 = 0
-    ) {
-        self.recovering = recovering
+    /// A shard's first view.
+    package init(number: UInt64, members: [Replica], joining: [Replica] = []) {
         self.number = number
         self.members = members
         self.joining = joining
-        self.began = began
-        self.memorySince = memorySince
+        streamStart = number
+    }
+
+    /// The view in which one replica begins a new stream with its copy. The view's number is the replica's `joined`.
+    /// - Parameters:
+    ///   - position: of that copy.
+    ///   - leavesGap: another copy may have records beyond it.
+    package func restarted(by member: Replica, at position: Version, leavesGap: Bool) -> ShardView {
+        var next = self
+        (next.number, next.members, next.joining) = (member.joined, [member], [])
+        (next.streamStart, next.base, next.hasEarlierStream) = (member.joined, position, true)
+        if leavesGap {
+            // The new gap covers those that begin at or after it.
+            let earlier = gaps.filter { $0.position < position }.suffix(Self.maxGaps - 1)
+            next.gaps = earlier + [Gap(view: next.number, position: position)]
+        }
+        return next
+    }
+
+    /// R16: whether a copy whose newest record has this version holds records that the shard has gone on without.
+    package func hasAbandoned(_ newest: Version) -> Bool {
+        if !hasEarlierStream { return !newest.isNone && newest.view < streamStart }
+        return gaps.contains { $0.position < newest && newest.view < $0.view }
     }
 
     package var replicas: [Replica] { joining.isEmpty ? members : members + joining }
     package var hasTooFewMembers: Bool { !members.isEmpty && members.count < minMembers }
-    /// The number of the view in which the shard's stream began. No member has an older entry.
-    package var streamStart: UInt64 { max(began, memorySince) }
     package var primary: Replica? { members.first }
 
     package func member(_ node: String) -> Replica? { members.first { $0.node == node } }
     package func joiner(_ node: String) -> Replica? { joining.first { $0.node == node } }
     package func replica(_ node: String) -> Replica? { member(node) ?? joiner(node) }
+}
 
-    /// The same replicas in the same roles.
-    package func hasSameReplicas(as other: ShardView) -> Bool {
-        members == other.members && joining == other.joining && recovering == other.recovering && began == other.began
+// MARK: In the registry
+
+extension ShardView: RegistryValue {
+    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+        number = try fields.take("view")
+        members = try fields.take("members")
+        joining = try fields.takeIfPresent("joining") ?? []
+        former = try fields.takeIfPresent("former") ?? []
+        minMembers = try fields.take("minMembers")
+        lastWritable = try fields.take("lastWritable")
+        durableWrites = try fields.take("durableWrites")
+        streamStart = try fields.take("streamStart")
+        if let position: Version = try fields.takeIfPresent("restartedAt") {
+            (base, hasEarlierStream) = (position, true)
+        }
+        gaps = try fields.takeIfPresent("gaps") ?? []
+        loss = try fields.takeIfPresent("loss")
+        guard Set(replicas.map(\.node)).count == replicas.count else {
+            throw RegistryValueError("it names a node twice")
+        }
+    }
+
+    package func write(to fields: inout RegistryWriter) {
+        fields.put("view", number)
+        fields.put("members", members)
+        fields.put("joining", joining.isEmpty ? nil : joining)
+        fields.put("former", former.isEmpty ? nil : former)
+        fields.put("minMembers", minMembers)
+        fields.put("lastWritable", lastWritable)
+        fields.put("durableWrites", durableWrites)
+        fields.put("streamStart", streamStart)
+        fields.put("restartedAt", hasEarlierStream ? base : nil)
+        fields.put("gaps", gaps.isEmpty ? nil : gaps)
+        fields.put("loss", loss)
     }
 }
 
-// MARK: As values of the registry: JSON that a person can read.
-
-extension ShardView {
-    /// `{"view": 7, "began": 2, "members": [["n1", 12, 4711, 2]], "joining": []}`: a replica's node, incarnation,
-    /// process, first view, and `"disk"` if it has one. The other fields follow where the view has them.
-    package var json: [UInt8] {
-        func item(_ replica: Replica) -> String {
-            "[\(JSONText.quoted(replica.node)), \(replica.incarnation), \(replica.process), \(replica.joined)"
-                + (replica.hasDisk ? ", \"disk\"]" : "]")
-        }
-        func list(_ replicas: [Replica]) -> String { replicas.map(item).joined(separator: ", ") }
-        func numbers(_ values: [UInt64]) -> String { "[\(values.map { String($0) }.joined(separator: ", "))]" }
-        func names(_ names: [String]) -> String { "[\(names.map(JSONText.quoted).joined(separator: ", "))]" }
-        var text =
-            "{\"view\": \(number), \"began\": \(began), \"members\": [\(list(members))], \"joining\": [\(list(joining))]"
-        if let loss {
-            text += ", \"lostAt\": \(loss.wallMilliseconds), \"lostBy\": \(names(loss.nodes))"
-            text += ", \"olderDisks\": \(names(loss.disks))"
-        }
-        if !recovering.isEmpty { text += ", \"recovering\": [\(list(recovering))]" }
-        if !former.isEmpty {
-            text += ", \"former\": [\(list(former.map(\.replica)))], \"leftIn\": \(numbers(former.map(\.leftIn)))"
-            text += ", \"leftAt\": \(numbers(former.map(\.wallMilliseconds)))"
-        }
-        if let gap { text += ", \"gap\": \(gap.view), \"merged\": \(numbers(gap.merged))" }
-        if minMembers > 1 { text += ", \"minMembers\": \(minMembers)" }
-        if memorySince > 0 { text += ", \"memorySince\": \(memorySince)" }
-        return Array((text + "}").utf8)
+extension ShardView.Replica: RegistryObject {
+    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+        node = try fields.take("node")
+        incarnation = try fields.take("incarnation")
+        process = try fields.take("process")
+        joined = try fields.take("joined")
+        disk = try fields.takeIfPresent("disk")
     }
 
-    /// Nil for what is no view.
-    package init?(json: [UInt8]) {
-        guard let document = RegistryDocument(json), let number = document.number("view"),
-            let began = document.number("began"), let members = Self.replicas(document["members"]),
-            let joining = Self.replicas(document["joining"])
-        else { return nil }
-        let recovering = document["recovering"] == nil ? [] : Self.replicas(document["recovering"])
-        guard let recovering else { return nil }
-        self.init(number: number, members: members, joining: joining, recovering: recovering, began: began)
-        guard Set(replicas.map(\.node)).count == replicas.count else { return nil }
-        minMembers = Int(clamping: document.number("minMembers") ?? 1)
-        memorySince = document.number("memorySince") ?? 0
-        let left = zip(document.numbers("leftIn"), document.numbers("leftAt"))
-        former = zip(Self.replicas(document["former"]) ?? [], left).map {
-            Former(replica: $0, leftIn: $1.0, wallMilliseconds: $1.1)
-        }
-        gap = document.number("gap").map { Gap(view: $0, merged: document.numbers("merged")) }
-        loss = document.number("lostAt").map {
-            Loss(nodes: document.strings("lostBy"), disks: document.strings("olderDisks"), wallMilliseconds: $0)
-        }
-    }
-
-    private static func replicas(_ value: JSONValue?) -> [Replica]? {
-        guard case .array(let items)? = value else { return nil }
-        let replicas = items.compactMap { item -> Replica? in
-            guard case .array(let parts) = item, (4...5).contains(parts.count), case .string(let node) = parts[0],
-                case .number(let incarnation) = parts[1], let incarnation = UInt64(incarnation),
-                case .number(let process) = parts[2], let process = UInt64(process),
-                case .number(let joined) = parts[3], let joined = UInt64(joined)
-            else { return nil }
-            return Replica(
-                node: node,
-                incarnation: incarnation,
-                process: process,
-                joined: joined,
-                hasDisk: parts.count == 5
-            )
-        }
-        return replicas.count == items.count ? replicas : nil
+    package func write(to fields: inout RegistryWriter) {
+        fields.put("node", node)
+        fields.put("incarnation", incarnation)
+        fields.put("process", process)
+        fields.put("joined", joined)
+        fields.put("disk", disk)
     }
 }
 
-/// A node as it registered at its start. The revision of the entry is its incarnation.
-package struct NodeRegistration: Sendable, Hashable {
-    package var address: NodeAddress
-    package var process: UInt64
-    /// Nil = it names none.
-    package var zone: String?
-    /// Its disk; nil = it keeps its records in memory only.
-    package var disk: Disk?
-
-    /// What a node's disk held at its start.
-    package struct Disk: Sendable, Hashable {
-        package enum State: String, Sendable {
-            case whole
-            /// The disk failed or was full, so some records were never written. All durable ones are there.
-            case incomplete
-            /// Records are missing that had been on the disk.
-            case damaged
-        }
-
-        /// The last ones that wrote to this very disk, the newest first.
-        package var incarnations: [UInt64]
-        package var state: State
-
-        /// The newest; 0 = the disk is new.
-        package var incarnation: UInt64 { incarnations.first ?? 0 }
-
-        package init(incarnations: [UInt64], state: State) {
-            self.incarnations = incarnations
-            self.state = state
-        }
+extension ShardView.Former: RegistryObject {
+    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+        replica = try fields.take("replica")
+        leftIn = try fields.take("leftIn")
+        wallMilliseconds = try fields.take("leftAtMs")
     }
 
-    package init(address: NodeAddress, process: UInt64, zone: String? = nil, disk: Disk? = nil) {
-        self.address = address
-        self.zone = zone
-        self.process = process
-        self.disk = disk
-    }
-
-    /// `{"address": "10.0.0.1", "port": 9000, "process": 4711, "disk": [12, 3], "state": "whole"}`; the last two only
-    /// where there is a disk. A `"zone"` follows the port.
-    package var json: [UInt8] {
-        let place = "\"address\": \(JSONText.quoted(address.host)), \"port\": \(address.port)"
-        let zone = zone.map { ", \"zone\": \(JSONText.quoted($0))" } ?? ""
-        let data = disk.map { ", \"disk\": \($0.incarnations), \"state\": \"\($0.state.rawValue)\"" } ?? ""
-        return Array("{\(place)\(zone), \"process\": \(process)\(data)}".utf8)
-    }
-
-    package init?(json: [UInt8]) {
-        guard let document = RegistryDocument(json), let host = document.string("address"),
-            let port = document.number("port"), port <= 65_535, let process = document.number("process")
-        else { return nil }
-        self.init(
-            address: NodeAddress(host: host, port: Int(port)),
-            process: process,
-            zone: document.string("zone"),
-            disk: document.string("state").map {
-                Disk(incarnations: document.numbers("disk"), state: Disk.State(rawValue: $0) ?? .damaged)
-            }
-        )
+    package func write(to fields: inout RegistryWriter) {
+        fields.put("replica", replica)
+        fields.put("leftIn", leftIn)
+        fields.put("leftAtMs", wallMilliseconds)
     }
 }
 
-/// What the first node of a cluster writes once.
-package struct ClusterIdentity: Sendable, Hashable {
-    /// Random.
-    package var name: String
-    package var shardCount: Int
-    package var hashTags: Bool
-    /// What servers prove their membership with, as hexadecimal digits.
-    package var secret: String
-
-    package init(name: String, shardCount: Int, hashTags: Bool = false, secret: String) {
-        self.name = name
-        self.shardCount = shardCount
-        self.hashTags = hashTags
-        self.secret = secret
+extension ShardView.Gap: RegistryObject {
+    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+        view = try fields.take("view")
+        position = try fields.take("position")
     }
 
-    package var routing: KeyRouting { KeyRouting(shardCount: shardCount, hashTags: hashTags) }
-
-    /// `{"cluster": "5f0c…", "numShards": 6, "hashTags": true, "secret": "…"}`
-    package var json: [UInt8] {
-        let text =
-            "{\"cluster\": \(JSONText.quoted(name)), \"numShards\": \(shardCount), \"hashTags\": \(hashTags), "
-            + "\"secret\": \(JSONText.quoted(secret))}"
-        return Array(text.utf8)
-    }
-
-    package init?(json: [UInt8]) {
-        guard let document = RegistryDocument(json), let name = document.string("cluster"),
-            let count = document.number("numShards"), (1...UInt64(ShardMap.maxShards)).contains(count),
-            let secret = document.string("secret")
-        else { return nil }
-        self.init(name: name, shardCount: Int(count), hashTags: document["hashTags"] == .boolean(true), secret: secret)
+    package func write(to fields: inout RegistryWriter) {
+        fields.put("view", view)
+        fields.put("position", position)
     }
 }
 
-/// The members of a JSON object.
-struct RegistryDocument {
-    private let members: [JSONValue.Member]
-
-    init?(_ json: [UInt8]) {
-        guard case .object(let members)? = try? JSONParser.parse(json) else { return nil }
-        self.members = members
+extension ShardView.Loss: RegistryObject {
+    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+        kind = try fields.take("kind")
+        view = try fields.take("view")
+        nodes = try fields.take("nodes")
+        source = try fields.take("source")
+        wallMilliseconds = try fields.take("atMs")
     }
 
-    subscript(name: String) -> JSONValue? { members.first { $0.name == name }?.value }
-
-    func number(_ name: String) -> UInt64? {
-        if case .number(let text)? = self[name] { UInt64(text) } else { nil }
-    }
-
-    func numbers(_ name: String) -> [UInt64] {
-        guard case .array(let items)? = self[name] else { return [] }
-        return items.compactMap { if case .number(let text) = $0 { UInt64(text) } else { nil } }
-    }
-
-    func strings(_ name: String) -> [String] {
-        guard case .array(let items)? = self[name] else { return [] }
-        return items.compactMap { if case .string(let text) = $0 { text } else { nil } }
-    }
-
-    func string(_ name: String) -> String? {
-        if case .string(let text)? = self[name] { text } else { nil }
+    package func write(to fields: inout RegistryWriter) {
+        fields.put("kind", kind)
+        fields.put("view", view)
+        fields.put("nodes", nodes)
+        fields.put("source", source)
+        fields.put("atMs", wallMilliseconds)
     }
 }
+
+extension ShardView.Loss.Kind: RegistryField {}
+extension ShardView.DurableWrites: RegistryField {}

@@ -20,7 +20,7 @@ public struct Method: Sendable, Hashable, RawRepresentable {
 
     @usableFromInline var mayTakeLong: Bool {
         switch self {
-        case .getShardContents, .getStatus, .getShardMap, .recover, .gather, .scan: true
+        case .getShardContents, .getStatus, .getShardMap, .recover, .gather, .scan, .getPositions: true
         default: false
         }
     }

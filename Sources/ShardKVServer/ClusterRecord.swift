@@ -21,38 +21,28 @@ package struct ClusterRecord: Sendable {
     /// The nodes that the map or a view names; before the first map, all that have registered.
     var nodesInUse: Set<String> {
         guard let map else { return Set(registrations.keys) }
-        return Set(map.nodes.keys).union(views.values.flatMap { $0.replicas + $0.recovering }.map(\.node))
+        return Set(map.nodes.keys).union(views.values.flatMap(\.replicas).map(\.node))
     }
 
-    /// - Throws: if the registry fails, or its map or its policy is damaged.
+    /// - Throws: if the registry fails, or one of its values cannot be read.
     package init(reading registry: any Registry) async throws(RegistryError) {
         for entry in try await registry.read().entries {
             let parts = entry.key.split(separator: "/", maxSplits: 1).map(String.init)
-            let damaged = RegistryError(.unusable, "the entry \(entry.key) of \(registry.location) is damaged")
             switch parts.first {
-            case "cluster": identity = ClusterIdentity(json: entry.value)
+            case "cluster": identity = try registry.value(of: entry) as ClusterIdentity
             case ClusterPolicy.key:
-                (policy, policyRevision) = (ClusterPolicy(json: entry.value), entry.revision)
-                if policy == nil { throw damaged }
-            case ClusterSettings.key: settings = (try Self.value(of: entry, in: registry), entry.revision)
-            case SettingsChange.initialKey: initialSettings = (try Self.value(of: entry, in: registry), entry.revision)
+                (policy, policyRevision) = (try registry.value(of: entry) as ClusterPolicy, entry.revision)
+            case ClusterSettings.key: settings = (try registry.value(of: entry), entry.revision)
+            case SettingsChange.initialKey: initialSettings = (try registry.value(of: entry), entry.revision)
             case "map":
                 (map, mapEntry) = (try? ShardMap(json: entry.value), entry)
-                if map == nil { throw damaged }
+                if map == nil { throw registry.unreadable(entry, "it is not a shard map") }
             case "node" where parts.count == 2:
-                registrations[parts[1]] = NodeRegistration(json: entry.value).map { ($0, entry.revision) }
+                registrations[parts[1]] = (try registry.value(of: entry), entry.revision)
             case "shard" where parts.count == 2:
-                if let shard = Int(parts[1]) { views[shard] = ShardView(json: entry.value) }
+                if let shard = Int(parts[1]) { views[shard] = try registry.value(of: entry) as ShardView }
             default: break
             }
-        }
-    }
-
-    private static func value<Value: RegistryValue>(of entry: RegistryEntry, in registry: any Registry)
-        throws(RegistryError) -> Value
-    {
-        do throws(RegistryValueError) { return try Value(json: entry.value) } catch {
-            throw RegistryError(.unusable, "the entry \(entry.key) of \(registry.location) is unreadable: \(error)")
         }
     }
 
@@ -70,5 +60,20 @@ package struct ClusterRecord: Sendable {
             entry = newer
         }
         return true
+    }
+}
+
+extension Registry {
+    /// - Throws: if the value is malformed, or has a newer format.
+    func value<Value: RegistryValue>(of entry: RegistryEntry) throws(RegistryError) -> Value {
+        do { return try Value(json: entry.value) } catch { throw unreadable(entry, error.description) }
+    }
+
+    fileprivate func unreadable(_ entry: RegistryEntry, _ reason: String) -> RegistryError {
+        RegistryError(
+            .unusable,
+            "the entry \(entry.key) of \(location) is damaged, or of a newer release: \(reason); upgrade, or put its "
+                + "last good value back"
+        )
     }
 }

@@ -58,13 +58,6 @@ struct DataDirectory: Sendable {
         }
     }
 
-    /// Notes whose records the directory has from now on.
-    /// - Returns: why that can't be written; nil = it is.
-    func begin(incarnation: UInt64) -> String? {
-        log.begin(incarnation: incarnation, now: SteadyClock().now)
-            ? nil : log.state.reason ?? "the disk fails"
-    }
-
     /// Writes until the task is cancelled, on threads that may wait for the disk.
     func run(_ node: Node) async {
         let threads = NIOThreadPool(numberOfThreads: 2)

@@ -1,3 +1,4 @@
+import KVMembership
 import KVNode
 import KVSharding
 import KVWire
@@ -36,6 +37,7 @@ extension Logger {
         case .left(let shard, let view): debug("shard \(shard): left", metadata: ["view": "\(view)"])
         case .wasDropped(let shards):
             warning("\(shards.listedShards): the other replicas went on without this one; it joins again")
+        case .recovered(let shards): notice("\(shards.listedShards): recovered, with every acknowledged write")
         case .lost(let shards, let loss): warning("\(shards.listedShards): \(loss.text)")
         case .setAside(let shard, let records, let path):
             let outcome = path.map { "shardkv restore reads them from \($0)" } ?? "without --data-dir they are lost"

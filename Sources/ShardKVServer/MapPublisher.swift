@@ -30,10 +30,11 @@ package actor MapPublisher {
     package func publish(_ map: ShardMap, isChange: Bool, routing: KeyRouting) async throws(RegistryError) -> Outcome {
         while true {
             let snapshot = try await membership.registry.read()
-            let policy = snapshot.entries.first { $0.key == ClusterPolicy.key }.flatMap {
-                ClusterPolicy(json: $0.value)
+            if let entry = snapshot.entries.first(where: { $0.key == ClusterPolicy.key }),
+                try (membership.registry.value(of: entry) as ClusterPolicy).isPlanned
+            {
+                return .isOld(Self.plannedRefusal)
             }
-            if policy?.isPlanned == true { return .isOld(Self.plannedRefusal) }
             if let refusal = Self.judge(map, by: routing) { return refusal }
             let entry = snapshot.entries.first { $0.key == "map" }
             let earlierEntry = snapshot.entries.first { $0.key == "maps" }

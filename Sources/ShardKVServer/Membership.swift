@@ -53,11 +53,7 @@ package struct Membership: Sendable {
         -> ClusterIdentity
     {
         while true {
-            let entry = try await entry("cluster")
-            if let entry {
-                guard let identity = ClusterIdentity(json: entry.value) else { throw damaged("cluster") }
-                return identity
-            }
+            if let entry = try await entry("cluster") { return try registry.value(of: entry) }
             guard let routing else {
                 throw RegistryError(.unusable, "\(registry.location) has no cluster: give the servers' --registry")
             }
@@ -68,7 +64,7 @@ package struct Membership: Sendable {
 
     /// Publishes the node's address, and the process that serves as the node from now on.
     /// - Returns: the node's incarnation.
-    func register(at address: NodeAddress, zone: String?, disk: NodeRegistration.Disk?) async throws(RegistryError)
+    func register(at address: NodeAddress, zone: String?, disk: UInt64?) async throws(RegistryError)
         -> UInt64
     {
         let key = "node/\(node)"

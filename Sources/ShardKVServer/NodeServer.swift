@@ -1,6 +1,7 @@
 import KVCore
 import KVGRPC
 import KVDiskLog
+import KVMembership
 package import KVRegistry
 package import KVNode
 package import KVSharding
@@ -173,7 +174,7 @@ package final class NodeServer: Sendable {
         let recordBytes = configuration.memory.recordBytes(under: settings.atStart)
         let pool = MemoryPool(limitBytes: recordBytes, hashSeed: .random(in: .min ... .max))
         let data = try Self.openData(configuration, identity, pool, logger)
-        if let objection = admission.objection(ofDisk: data?.found.disk.incarnation ?? 0) {
+        if let objection = admission.objection(ofDisk: data?.found.incarnation ?? 0) {
             throw RegistryError(.unusable, objection)
         }
         self.data = data
@@ -200,8 +201,11 @@ package final class NodeServer: Sendable {
         server.setServing(false)
         try Self.listen(server, configuration, membership, logger)
         try await settings.join()
-        let incarnation = try await membership.register(at: address, zone: configuration.zone, disk: data?.found.disk)
-        if let reason = data?.begin(incarnation: incarnation) {
+        // The disk has its id before the registry does.
+        node.flushLog()
+        let incarnation = try await membership.register(at: address, zone: configuration.zone, disk: node.diskID)
+        guard node.claimDisk(incarnation: incarnation) else {
+            let reason = data?.log.state.reason ?? "the disk fails"
             throw RegistryError(.unusable, "\(configuration.node) can't write to its data directory: \(reason)")
         }
         let snapshot = try await membership.registry.read()
@@ -342,6 +346,7 @@ package final class NodeServer: Sendable {
             group.cancelAll()
         }
         server.shutDown()
+        node.noteCleanStop()
         try data?.close()
         logger.info("ended")
     }

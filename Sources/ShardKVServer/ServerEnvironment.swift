@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVRegistry
 import KVSecurity
 import KVNode

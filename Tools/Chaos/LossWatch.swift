@@ -30,7 +30,9 @@ final class LossWatch: Sendable {
     func run() async {
         for await snapshot in registry.changes(since: 0) {
             for entry in snapshot.entries where entry.key.hasPrefix("shard/") {
-                guard let shard = Int(entry.key.dropFirst(6)), let view = ShardView(json: entry.value) else { continue }
+                guard let shard = Int(entry.key.dropFirst(6)), let view = try? ShardView(json: entry.value) else {
+                    continue
+                }
                 state.withLock { take(view, of: shard, &$0) }
             }
         }

@@ -72,6 +72,10 @@ typedef struct Kv__StoreRequest Kv__StoreRequest;
 typedef struct Kv__StoreResponse Kv__StoreResponse;
 typedef struct Kv__GatherRequest Kv__GatherRequest;
 typedef struct Kv__GatherResponse Kv__GatherResponse;
+typedef struct Kv__GetPositionsRequest Kv__GetPositionsRequest;
+typedef struct Kv__GetPositionsRequest__Shard Kv__GetPositionsRequest__Shard;
+typedef struct Kv__GetPositionsResponse Kv__GetPositionsResponse;
+typedef struct Kv__GetPositionsResponse__Position Kv__GetPositionsResponse__Position;
 
 
 /* --- enums --- */
@@ -82,15 +86,7 @@ typedef enum _Kv__ShardCopy__Part {
    */
   KV__SHARD_COPY__PART__RECORDS = 0,
   KV__SHARD_COPY__PART__DIGESTS = 1,
-  KV__SHARD_COPY__PART__CALLS = 2,
-  /*
-   * The records that the recipient keeps without being a member, for a shard that all members have lost.
-   */
-  KV__SHARD_COPY__PART__KEPT = 3,
-  /*
-   * The Sets that it witnessed when it was last a member. The version of each is that of its last entry then.
-   */
-  KV__SHARD_COPY__PART__WITNESSED = 4
+  KV__SHARD_COPY__PART__CALLS = 2
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_COPY__PART)
 } Kv__ShardCopy__Part;
 /*
@@ -802,7 +798,7 @@ struct  Kv__ShardCopy
    */
   uint64_t view;
   /*
-   * RECORDS and KEPT: only those with a greater version.
+   * RECORDS: only those with a greater version.
    */
   uint64_t since;
   /*
@@ -1242,7 +1238,7 @@ struct  Kv__GetViewRequest
 
 
 /*
- * An operator's word that a node will not come back with what it had of a shard.
+ * An operator's word that a node will not come back with what it had of a shard, or that a reported loss is known.
  */
 struct  Kv__RecoverRequest
 {
@@ -1256,10 +1252,14 @@ struct  Kv__RecoverRequest
    * False = only tell what would happen.
    */
   protobuf_c_boolean confirmed;
+  /*
+   * If set, nothing is given up. The shard's primary stops reporting a loss that this view or an earlier one recorded.
+   */
+  uint64_t acknowledged_view;
 };
 #define KV__RECOVER_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__recover_request__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, 0 }
+    , 0, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 struct  Kv__RecoverResponse
@@ -1537,6 +1537,86 @@ struct  Kv__GatherResponse
 #define KV__GATHER_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__gather_response__descriptor) \
     , {0,NULL}, 0 }
+
+
+struct  Kv__GetPositionsRequest__Shard
+{
+  ProtobufCMessage base;
+  int32_t shard;
+  /*
+   * The recipient must have exactly this view.
+   */
+  uint64_t view;
+  /*
+   * The view, which the recipient may not know yet.
+   */
+  Kv__RegistryEntry *entry;
+};
+#define KV__GET_POSITIONS_REQUEST__SHARD__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_positions_request__shard__descriptor) \
+    , 0, 0, NULL }
+
+
+/*
+ * A node that recovers shards asks another one how far its copies reach.
+ */
+struct  Kv__GetPositionsRequest
+{
+  ProtobufCMessage base;
+  size_t n_shards;
+  Kv__GetPositionsRequest__Shard **shards;
+};
+#define KV__GET_POSITIONS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_positions_request__descriptor) \
+    , 0,NULL }
+
+
+struct  Kv__GetPositionsResponse__Position
+{
+  ProtobufCMessage base;
+  int32_t shard;
+  /*
+   * Of the copy's last entry; 0 = there is no copy, or it is damaged.
+   */
+  uint64_t version;
+  /*
+   * The copy was catching up or is damaged, so it is not exactly the shard after that entry.
+   */
+  protobuf_c_boolean mixed;
+  /*
+   * Of its newest record or entry.
+   */
+  uint64_t newest_version;
+  /*
+   * It comes with replicated Sets that its entries lack.
+   */
+  protobuf_c_boolean has_witnessed_sets;
+};
+#define KV__GET_POSITIONS_RESPONSE__POSITION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_positions_response__position__descriptor) \
+    , 0, 0, 0, 0, 0 }
+
+
+struct  Kv__GetPositionsResponse
+{
+  ProtobufCMessage base;
+  /*
+   * Of the process that answers.
+   */
+  uint64_t incarnation;
+  /*
+   * The node has all that its processes had from this incarnation on.
+   */
+  uint64_t intact_since;
+  /*
+   * Shards for which it cannot answer yet are left out.
+   */
+  size_t n_positions;
+  Kv__GetPositionsResponse__Position **positions;
+};
+#define KV__GET_POSITIONS_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_positions_response__descriptor) \
+    , 0, 0, 0,NULL }
 
 
 /* Kv__GetRequest methods */
@@ -2542,6 +2622,50 @@ Kv__GatherResponse *
 void   kv__gather_response__free_unpacked
                      (Kv__GatherResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__GetPositionsRequest__Shard methods */
+void   kv__get_positions_request__shard__init
+                     (Kv__GetPositionsRequest__Shard         *message);
+/* Kv__GetPositionsRequest methods */
+void   kv__get_positions_request__init
+                     (Kv__GetPositionsRequest         *message);
+size_t kv__get_positions_request__get_packed_size
+                     (const Kv__GetPositionsRequest   *message);
+size_t kv__get_positions_request__pack
+                     (const Kv__GetPositionsRequest   *message,
+                      uint8_t             *out);
+size_t kv__get_positions_request__pack_to_buffer
+                     (const Kv__GetPositionsRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__GetPositionsRequest *
+       kv__get_positions_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__get_positions_request__free_unpacked
+                     (Kv__GetPositionsRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__GetPositionsResponse__Position methods */
+void   kv__get_positions_response__position__init
+                     (Kv__GetPositionsResponse__Position         *message);
+/* Kv__GetPositionsResponse methods */
+void   kv__get_positions_response__init
+                     (Kv__GetPositionsResponse         *message);
+size_t kv__get_positions_response__get_packed_size
+                     (const Kv__GetPositionsResponse   *message);
+size_t kv__get_positions_response__pack
+                     (const Kv__GetPositionsResponse   *message,
+                      uint8_t             *out);
+size_t kv__get_positions_response__pack_to_buffer
+                     (const Kv__GetPositionsResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__GetPositionsResponse *
+       kv__get_positions_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__get_positions_response__free_unpacked
+                     (Kv__GetPositionsResponse *message,
+                      ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
 typedef void (*Kv__GetRequest_Closure)
@@ -2714,6 +2838,18 @@ typedef void (*Kv__GatherRequest_Closure)
                   void *closure_data);
 typedef void (*Kv__GatherResponse_Closure)
                  (const Kv__GatherResponse *message,
+                  void *closure_data);
+typedef void (*Kv__GetPositionsRequest__Shard_Closure)
+                 (const Kv__GetPositionsRequest__Shard *message,
+                  void *closure_data);
+typedef void (*Kv__GetPositionsRequest_Closure)
+                 (const Kv__GetPositionsRequest *message,
+                  void *closure_data);
+typedef void (*Kv__GetPositionsResponse__Position_Closure)
+                 (const Kv__GetPositionsResponse__Position *message,
+                  void *closure_data);
+typedef void (*Kv__GetPositionsResponse_Closure)
+                 (const Kv__GetPositionsResponse *message,
                   void *closure_data);
 
 /* --- services --- */
@@ -2916,6 +3052,10 @@ struct Kv__Peer_Service
                   const Kv__SetRequest *input,
                   Kv__SetResponse_Closure closure,
                   void *closure_data);
+  void (*get_positions)(Kv__Peer_Service *service,
+                        const Kv__GetPositionsRequest *input,
+                        Kv__GetPositionsResponse_Closure closure,
+                        void *closure_data);
 };
 typedef void (*Kv__Peer_ServiceDestroy)(Kv__Peer_Service *);
 void kv__peer__init (Kv__Peer_Service *service,
@@ -2928,7 +3068,8 @@ void kv__peer__init (Kv__Peer_Service *service,
       function_prefix__ ## heartbeat,\
       function_prefix__ ## store,\
       function_prefix__ ## gather,\
-      function_prefix__ ## pass_on  }
+      function_prefix__ ## pass_on,\
+      function_prefix__ ## get_positions  }
 void kv__peer__introduce(ProtobufCService *service,
                          const Kv__IntroduceRequest *input,
                          Kv__IntroduceResponse_Closure closure,
@@ -2949,6 +3090,10 @@ void kv__peer__pass_on(ProtobufCService *service,
                        const Kv__SetRequest *input,
                        Kv__SetResponse_Closure closure,
                        void *closure_data);
+void kv__peer__get_positions(ProtobufCService *service,
+                             const Kv__GetPositionsRequest *input,
+                             Kv__GetPositionsResponse_Closure closure,
+                             void *closure_data);
 
 /* --- descriptors --- */
 
@@ -3012,6 +3157,10 @@ extern const ProtobufCMessageDescriptor kv__store_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__store_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__gather_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__gather_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_positions_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_positions_request__shard__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_positions_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_positions_response__position__descriptor;
 extern const ProtobufCServiceDescriptor kv__kv__descriptor;
 extern const ProtobufCServiceDescriptor kv__peer__descriptor;
 

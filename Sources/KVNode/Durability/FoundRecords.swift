@@ -1,7 +1,8 @@
-package import KVCore
+import KVCore
 package import KVDiskLog
 package import KVSharding
 package import KVStorage
+import KVWire
 
 /// The copies of shards that a node finds on its disk at its start. The views decide whether they are used (R10).
 package struct FoundRecords: Sendable {
@@ -24,17 +25,15 @@ package struct FoundRecords: Sendable {
 
     /// By shard. A copy may have a position and no records.
     let copies: [Int: KeptCopy]
-    /// For each copy, the view of its newest record or position.
-    package let newestViews: [Int: UInt64]
-    /// As the node registers it.
-    package let disk: NodeRegistration.Disk
+    /// The last incarnation that wrote to the disk; 0 = none has.
+    package let incarnation: UInt64
+    /// See `CleanStop`; nil = the last process has not left all that it had.
+    let intactSince: UInt64?
     /// The log was closed cleanly and is whole: it has all that the last process had in memory.
     package let wasClosed: Bool
 
     /// By shard. On a damaged disk every shard has a mixed copy without a position.
     package var positions: [Int: CopyPosition] { copies.mapValues(\.position) }
-
-    var origins: [Int: CopyOrigin] { newestViews.mapValues { CopyOrigin(streamStart: $0, newestView: $0) } }
 
     /// Live records by shard.
     package var liveCounts: [Int: Int] { copies.mapValues { $0.store.statistics.liveCount } }
@@ -104,29 +103,18 @@ package struct FoundRecords: Sendable {
             copies[index + 1] = KeptCopy(
                 store: loader.stores[index],
                 position: position,
+                newest: trace.newest,
                 mark: mark,
                 isByWallClock: true
             )
         }
+        let stop = report.hasEverything ? CleanStop(recovery.notes[NodeNote.cleanStop]) : nil
+        for set in stop?.sets ?? [] {
+            copies[set.request.key.withUnsafeBytes(routing.shard(of:))]?.mark.sets.append(set)
+        }
         self.copies = copies
-        newestViews = Dictionary(uniqueKeysWithValues: copies.keys.map { ($0, traces[$0 - 1].newest.view) })
+        incarnation = DiskLabel(recovery.notes[NodeNote.label])?.incarnation ?? 0
+        intactSince = stop?.intactSince
         wasClosed = report.hasEverything
-        disk = NodeRegistration.Disk(
-            incarnations: NodeNote.numbers(recovery.notes[NodeNote.incarnation] ?? []),
-            state: report.faults.isEmpty ? .whole : .damaged
-        )
-    }
-}
-
-extension RecordLog {
-    /// How often a node may restart while a shard waits for another node. After that, its disk counts as outdated.
-    private static let keptIncarnations = 256
-
-    /// Writes the new incarnation to the log. Other nodes may rely on this disk only after that.
-    /// - Returns: false = the disk fails.
-    package func begin(incarnation: UInt64, now: MonotonicTime) -> Bool {
-        let earlier = NodeNote.numbers(note(NodeNote.incarnation) ?? []).prefix(Self.keptIncarnations)
-        setNote(NodeNote.incarnation, to: NodeNote.bytes([incarnation] + earlier))
-        return flush(now: now.milliseconds)
     }
 }

@@ -1,5 +1,6 @@
 import KVCore
 package import KVDiskLog
+import KVMembership
 import KVSharding
 import KVStorage
 import Synchronization

@@ -167,8 +167,10 @@ extension Node {
 
 /// Small facts that the log keeps beside the records.
 enum NodeNote {
-    /// The last incarnation that wrote to the disk.
-    static let incarnation = "incarnation"
+    /// See `DiskLabel`.
+    static let label = "label"
+    /// See `CleanStop`.
+    static let cleanStop = "clean-stop"
     /// The number of shards, and whether keys have hash tags.
     static let routing = "routing"
     /// About how many records each shard has.

@@ -1,5 +1,6 @@
 import KVCore
 import KVDiskLog
+import KVMembership
 import KVWire
 import Synchronization
 
@@ -32,6 +33,22 @@ extension Node {
         log.whenFlushed(isForWrite: true, end)
     }
 
+    /// R18: as the primary of a view, has all replicas flush the shard's stream, and then tells the coordinator.
+    func flushAllReplicas(of shard: Int, view: UInt64) {
+        let (copier, context) = (ShardCopier(self, shard: shard, from: name, view: view), context)
+        let end = withStream(shard) { stream -> Version? in
+            guard stream.view == view, stream.role.isPrimary else { return nil }
+            // A flush that has failed is not repeated for the same version.
+            stream.append(flags: .durable, context)
+            stream.wantFlush(through: stream.last)
+            return stream.last
+        }
+        guard let end else { return _ = step(.flushed(shard: shard, view: view, isDone: false)) }
+        copier.wait(until: { $0.progress.disks.map { $0.flushed >= end && $0.lost < end } ?? false }) { result in
+            _ = self.step(.flushed(shard: shard, view: view, isDone: (try? result.get()) != nil))
+        }
+    }
+
     /// R17: tells the coordinator how the disk does. Called at each tick.
     func watchDisk() {
         guard let log else { return }
@@ -40,7 +57,7 @@ extension Node {
             works: log.records.state == .healthy && !isHung,
             isBehind: log.unflushed(now: environment.now) > times.diskLag
         )
-        if condition != replication.withLock({ $0.disk }) { step(.disk(condition)) }
+        if condition != membership({ $0.disk }) { step(.disk(condition)) }
         guard isHung else { return }
         step(.diskFailed((1...shardCount).filter { withStream($0) { $0.flushAsked > $0.disk.flushed } }))
     }

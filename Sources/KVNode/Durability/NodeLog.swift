@@ -31,6 +31,7 @@ final class NodeLog: Sendable {
     }
 
     let records: RecordLog
+    let label: DiskLabel
     let asideFolder: (any AsideFolder)?
     let aside = Mutex(AsideWork())
     private let appenders: [LogAppender]
@@ -59,6 +60,7 @@ final class NodeLog: Sendable {
 
     init(
         _ records: RecordLog,
+        process: UInt64,
         routing: KeyRouting,
         asideFolder: (any AsideFolder)?,
         now: MonotonicTime
@@ -67,6 +69,8 @@ final class NodeLog: Sendable {
         self.asideFolder = asideFolder
         appenders = (0..<min(routing.shardCount, Self.maxAppenders)).map { _ in records.makeAppender() }
         records.note(routing)
+        label = DiskLabel(records.note(NodeNote.label)) ?? DiskLabel(id: process)
+        records.setNote(NodeNote.label, to: label.bytes)
         completeAt = Atomic(now)
     }
 

@@ -1,4 +1,5 @@
 package import KVCore
+import KVMembership
 package import KVWire
 import Synchronization
 

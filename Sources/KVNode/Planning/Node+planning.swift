@@ -1,3 +1,4 @@
+import KVMembership
 import KVRegistry
 package import KVSharding
 package import KVWire
@@ -6,7 +7,7 @@ import Synchronization
 /// Runs the rounds of the planner: it plans, measures the nodes if the plan copies shards, and writes the next map.
 extension Node {
     /// Nil = the cluster follows a map file.
-    package var policy: ClusterPolicy? { replication.withLock { $0.planning.policy } }
+    package var policy: ClusterPolicy? { membership { $0.policy } }
 
     func planIfDue() {
         guard var round = replication.withLock({ $0.beginRound() }) else { return }
@@ -18,12 +19,10 @@ extension Node {
     private func run(_ round: PlanningRound) {
         let plan: Plan
         do throws(ShardMapError) { plan = try round.planner.plan() } catch {
-            return replication.withLock { $0.endRound(round, wantsChange: false, problems: [.plannerFails(error)]) }
+            return endRound(round, wantsChange: false, problems: [.plannerFails(error)])
         }
         let problems = Problem.of(plan, round.planner.policy)
-        @Sendable func end() {
-            replication.withLock { $0.endRound(round, wantsChange: plan.map != nil, problems: problems) }
-        }
+        @Sendable func end() { endRound(round, wantsChange: plan.map != nil, problems: problems) }
         guard let map = plan.map, round.mayWrite else { return end() }
         if round.planner.memory == nil, round.planner.map != nil, plan.moves.contains(where: { $0.to != nil }) {
             return measure(round)
@@ -37,6 +36,11 @@ extension Node {
             }
             end()
         }
+    }
+
+    private func endRound(_ round: PlanningRound, wantsChange: Bool, problems: [Problem]) {
+        info.statusInputs.withLock { $0.plannerProblems = problems }
+        replication.withLock { $0.endRound(round, wantsChange: wantsChange) }
     }
 
     /// Asks the nodes what they hold, and runs the round again.

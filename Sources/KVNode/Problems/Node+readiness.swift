@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVSharding
 import Synchronization
 
@@ -26,7 +27,7 @@ extension Node {
     package var readiness: Readiness {
         if info.statusInputs.withLock({ $0.isDraining }) { return Readiness(obstacles: ["the node is draining"]) }
         let hasStarted = info.readiness.withLock { $0.hasStarted }
-        let (canServe, missing) = replication.withLock { ($0.canServe, hasStarted ? [] : $0.shardsToCopy) }
+        let (canServe, missing) = membership { ($0.canServe, hasStarted ? [] : $0.shardsToCopy) }
         let now = environment.now
         return info.readiness.withLock { history in
             history.unableSince = canServe ? nil : history.unableSince ?? now
@@ -43,7 +44,7 @@ extension Node {
     /// Nil = the node can serve, or has failed only for a moment.
     var servingProblem: Problem? {
         guard let since = info.readiness.withLock({ $0.unableSince }), environment.now > since + times.isolation,
-            !replication.withLock({ $0.canServe || $0.isLeaving })
+            !membership({ $0.canServe || $0.isLeaving })
         else { return nil }
         return .cannotServe(name)
     }

@@ -1,3 +1,4 @@
+import KVMembership
 import KVSharding
 
 extension Problem {
@@ -53,15 +54,19 @@ extension Problem {
     ///   - isFresh: it happened in the last minutes.
     ///   - isAvoidable: none of the nodes had a disk.
     static func recordsLost(_ loss: RecordLoss, shards: [Int], isFresh: Bool, isAvoidable: Bool) -> Problem {
-        Problem(
+        let isMild = loss.kind == .recentWrites
+        let repair =
+            isMild
+            ? "write them again if you need them (the level durable keeps them)"
+            : "restore a backup if you need them" + (isAvoidable ? " (servers with --data-dir keep them on disks)" : "")
+        return Problem(
             .recordsLost,
-            isFresh ? .critical : .notice,
+            isFresh ? isMild ? .warning : .critical : .notice,
             about: .shards,
             nodes: loss.nodes,
             shards: shards,
             loss.text,
-            remedy: "restore a backup if you need them"
-                + (isAvoidable ? "; servers with --data-dir keep them on disks" : "")
+            remedy: "\(repair), then run shardkv recover --acknowledge"
         )
     }
 
@@ -114,6 +119,17 @@ extension Problem {
         )
     }
 
+    static func registryValueUnreadable(at node: String, key: String, _ reason: String) -> Problem {
+        Problem(
+            .registryFails,
+            .critical,
+            about: .nodes,
+            nodes: [node],
+            "the registry's value \(key) cannot be read: \(reason)",
+            remedy: "if a newer release wrote it, upgrade; otherwise put its last good value back"
+        )
+    }
+
     /// - Parameter missing: the nodes that the map wants, and that are no members.
     static func tooFewMembers(_ reason: String, shards: [Int], missing: [String]) -> Problem {
         Problem(
@@ -138,6 +154,18 @@ extension Problem {
             shards: shards,
             "\(node) waits for \(others.listed)",
             remedy: "check the network between them"
+        )
+    }
+
+    /// The shards need no operator, so this names no nodes to give up.
+    static func shardsWaitBriefly(_ shards: [Int], for others: [String], seconds: UInt64) -> Problem {
+        Problem(
+            .shardsWait,
+            .warning,
+            about: .shards,
+            shards: shards,
+            "waiting \(seconds) s for \(others.listed); the nodes that are back have every durable write",
+            remedy: "start \(others.listed), or wait: the shards then go on by themselves"
         )
     }
 

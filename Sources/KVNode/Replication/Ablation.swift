@@ -1,3 +1,5 @@
+import KVMembership
+
 /// A rule of docs/replication.md left out, to prove that the tests would notice.
 package enum Ablation: String, Sendable, CaseIterable {
     /// R1: every connection may send what servers send.
@@ -26,16 +28,16 @@ package enum Ablation: String, Sendable, CaseIterable {
     case copyView = "copy-view"
     /// R9: a returning replica leaves records on its disk that were never committed.
     case suspects
-    /// R10: whatever a node finds on its disk counts, also what an earlier process left there.
-    case diskIncarnation = "disk-incarnation"
+    /// R10: a recovery goes on with any copy, whatever its position.
+    case greatestPosition = "greatest-position"
+    /// R10: a recovery does not wait for former replicas.
+    case formerReplicas = "former-replicas"
+    /// R10: a replica that left before the last acknowledged write vouches that nothing is lost.
+    case lastWritable = "last-writable"
+    /// R10: a shard goes on without absent members though its writes are not durable.
+    case absentMembers = "absent-members"
     /// R10: a shard goes on by itself though its members have started without their disks.
     case missingDisks = "missing-disks"
-    /// R14: a shard begins empty while a disk still has its erased records.
-    case cleanBegin = "clean-begin"
-    /// R10: any process of a node answers for the copy that a recovery wants from that node.
-    case sourceProcess = "source-process"
-    /// R10: older copies are merged without regard to the horizon of the newest one.
-    case newestCopy = "newest-copy"
     /// R12: a process starts without asking the running ones.
     case admission
     /// R14: a replica joins before its disk has what it copied.
@@ -54,6 +56,10 @@ package enum Ablation: String, Sendable, CaseIterable {
     case setAside = "set-aside"
     /// R17: a replica stays though its disk fails.
     case failedDisk = "failed-disk"
+    /// R18: a view says that all writes are durable before the replicas have flushed the earlier ones.
+    case raisedLevel = "raised-level"
+    /// R18: a write of a lower level is answered before its flush, though the view says that all writes are durable.
+    case loweredLevel = "lowered-level"
     /// S1: a write whose condition fails makes no entry.
     case entryForEveryWrite = "entry-for-every-write"
     /// S1: each replica ends a value by its own clock.
@@ -109,8 +115,6 @@ package enum Ablation: String, Sendable, CaseIterable {
     case replayOrder = "replay-order"
     /// S13: a replica that is dropped forgets what it has witnessed.
     case keptWitness = "kept-witness"
-    /// S13: a kept Set replaces a record that is newer than its copy.
-    case keptOrder = "kept-order"
     /// W2: a watcher gets changes before they are committed.
     case holdWatch = "hold-watch"
     /// W3: a watch goes on though tombstones after its cursor are gone.
@@ -133,6 +137,11 @@ package struct Ablations: Sendable, Hashable, ExpressibleByArrayLiteral {
         @inline(__always)
         package func contains(_ rule: Ablation) -> Bool { false }
     #endif
+
+    /// Those that are rules of the coordinator.
+    var ofMembership: Set<MembershipRule> {
+        Set(Ablation.allCases.filter(contains).compactMap { MembershipRule(rawValue: $0.rawValue) })
+    }
 
     package init(arrayLiteral rules: Ablation...) { self.init(rules) }
 }

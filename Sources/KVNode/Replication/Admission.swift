@@ -21,7 +21,7 @@ package struct Admission: Sendable {
 
     /// Why the process must not start, by a running server's first frame; nil = it may.
     package func objection(of hello: Hello) -> String? {
-        let cluster = entries.first { $0.key == "cluster" }.flatMap { ClusterIdentity(json: $0.value) }
+        let cluster = entries.first { $0.key == "cluster" }.flatMap { try? ClusterIdentity(json: $0.value) }
         guard hello.cluster == cluster?.name else {
             let isLost = cluster == nil && hello.registry == Self.hash(ofRegistry: registry)
             return isLost ? outdated("\(hello.node) runs in cluster \(hello.cluster), which it does not have") : nil

@@ -12,9 +12,6 @@ import Synchronization
 /// 3. Copy the buckets of the suspects. The member's record replaces a suspect, whatever its version.
 /// 4. Remove the suspects that the member lacks. The log gets a tombstone for each.
 ///
-/// A suspect from before the shard lost its memory may be a write that the members' disks lacked. If the member has
-/// nothing newer, the suspect stays, and the catch-up fails, so that the copy is set aside (R16).
-///
 /// It begins when the replica has committed its opening entry, and asks a member of that entry's view. So the member
 /// has every entry that a suspect could hide.
 final class CatchUp: Sendable {
@@ -25,8 +22,6 @@ final class CatchUp: Sendable {
     private let mark: CopyMark
     /// The view of the opening entry.
     private let view: UInt64
-    /// The first view of the shard's stream.
-    private let streamStart: UInt64
     /// The suspects' keys and versions.
     private let suspects: ShardStore
     /// The buckets to copy.
@@ -36,15 +31,13 @@ final class CatchUp: Sendable {
     /// Then it may also lack those up to its mark.
     private let hasComparedDigests = Atomic(false)
     private let hasWrongDeadlines = Atomic(false)
-    private let isAhead = Atomic(false)
 
     private var node: Node { copier.node }
 
-    init(_ copier: ShardCopier, _ mark: CopyMark, view: UInt64, streamStart: UInt64) {
+    init(_ copier: ShardCopier, _ mark: CopyMark, view: UInt64) {
         self.copier = copier
         self.mark = mark
         self.view = view
-        self.streamStart = streamStart
         suspects = ShardStore(pool: copier.node.pool, stripeCount: 1, bucketCount: 16)
     }
 
@@ -61,7 +54,6 @@ final class CatchUp: Sendable {
                 copier.copy(ShardCopy(part: .records, view: view, buckets: buckets.bits), visit: settle, next)
             },
             { [self] in forEachSlice(of: suspects, discard, $0) },
-            { [self] in $0(isAhead.load(ordering: .relaxed) ? .failure(.copyIsAhead) : .success(())) },
             { [self] next in
                 let least = hasComparedDigests.load(ordering: .relaxed) ? mark.version : .none
                 next(copier.raiseHorizon(to: max(least, horizon.withLock { $0 })))
@@ -143,8 +135,7 @@ final class CatchUp: Sendable {
             guard let version = withStripe(of: value.key, in: suspects, { $0.remove($1, hash: $2) }) else { continue }
             _ = copier.change { stream, store in
                 let isRemoved = remove(value.key, version, from: store) { own in
-                    if own.version > value.version, keeps(own) { return false }
-                    return own.version != value.version || own.kind != value.kind
+                    own.version != value.version || own.kind != value.kind
                         || hasWrongDeadlines && own.expiresAt != 0
                 }
                 guard isRemoved else { return }
@@ -156,23 +147,11 @@ final class CatchUp: Sendable {
 
     /// The member has no record of this key.
     @Sendable private func discard(_ key: [UInt8], _ version: Version, _: ShardStore) {
-        let (horizon, now) = (horizon.withLock { $0 }, node.environment.now)
         _ = copier.change { stream, store in
-            let isRemoved = remove(key, version, from: store) { own in
-                let hasValue = own.kind == .live && !own.isExpired(at: now)
-                return !(hasValue && own.version > horizon && keeps(own))
-            }
-            guard isRemoved, stream.keeps(.suspects) else { return }
+            guard remove(key, version, from: store, if: { _ in true }), stream.keeps(.suspects) else { return }
             let log = stream.log
             key.withUnsafeBytes { log?.append(StreamEntry.Record(key: $0), version) }
         }
-    }
-
-    /// Whether a record that is newer than the member's word has to stay.
-    private func keeps(_ own: RecordView) -> Bool {
-        guard own.version.view < streamStart, !node.ablations.contains(.setAside) else { return false }
-        isAhead.store(true, ordering: .relaxed)
-        return true
     }
 
     // MARK: Stores

@@ -4,6 +4,8 @@ import Synchronization
 /// The copies that fill this node's replicas: their common rate, and how far each one is.
 final class Copies: Sendable {
     struct Progress {
+        /// Tells this copy from earlier ones of the shard.
+        let id: UInt64
         let source: String
         let startedAt: MonotonicTime
         var keys = 0
@@ -28,8 +30,9 @@ final class Copies: Sendable {
         pacer = Mutex(CopyPacer(bytesPerSecond: options.bytesPerSecond))
     }
 
-    func begin(_ shard: Int, from source: String, now: MonotonicTime) {
-        running.withLock { $0[shard] = Progress(source: source, startedAt: now) }
+    /// An earlier copy of the shard is no longer current.
+    func begin(_ shard: Int, id: UInt64, from source: String, now: MonotonicTime) {
+        running.withLock { if $0[shard]?.id ?? 0 < id { $0[shard] = Progress(id: id, source: source, startedAt: now) } }
     }
 
     /// Adds a page to the progress of the shard's copy, if one runs.
@@ -41,7 +44,7 @@ final class Copies: Sendable {
         }
     }
 
-    func end(_ shard: Int) { running.withLock { $0[shard] = nil } }
+    func end(_ shard: Int, id: UInt64) { running.withLock { if $0[shard]?.id == id { $0[shard] = nil } } }
 
     /// Nil = no copy of the shard runs.
     func progress(of shard: Int) -> Progress? { running.withLock { $0[shard] } }

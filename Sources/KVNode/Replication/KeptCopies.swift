@@ -1,5 +1,6 @@
 import KVCore
 import KVDiskLog
+import KVMembership
 import KVSharding
 import KVStorage
 import KVWire
@@ -16,21 +17,25 @@ struct CopyMark: Sendable {
     var suspects: [[UInt8]: Version] = [:]
     /// The deadlines came from the disk, and no member's clock has confirmed them.
     var hasDiskDeadlines = false
-    /// What the replica witnessed when it was last a member. A node that merges copies adds the Sets of the others.
+    /// What the replica witnessed when it was last a member.
     var sets: [KeptSet] = []
 }
 
 /// S13: a replicated Set that may be done, though its entry never reached this copy.
 struct KeptSet: Sendable {
-    /// Its version is that of the copy's last entry: the Set follows that entry.
-    let value: ShardValue
+    let request: SetRequest
     /// When its time to live began.
-    let since: MonotonicTime
+    let takenAt: MonotonicTime
 
-    func value(at now: MonotonicTime) -> ShardValue {
-        var aged = value
-        let ttl = value.ttlMillisecondsRemaining
-        if ttl > 0 { aged.ttlMillisecondsRemaining = max(1, ttl - Int64(now.milliseconds(since: since))) }
+    func taken(at time: WallTime) -> KeptSet {
+        KeptSet(request: request, takenAt: MonotonicTime(milliseconds: time.milliseconds))
+    }
+
+    /// The Set with the time to live that is left.
+    func request(at now: MonotonicTime) -> SetRequest {
+        var aged = request
+        let elapsed = Int64(clamping: now.milliseconds(since: takenAt))
+        if request.ttlMilliseconds > 0 { aged.ttlMilliseconds = max(1, request.ttlMilliseconds - elapsed) }
         return aged
     }
 }
@@ -39,9 +44,13 @@ struct KeptSet: Sendable {
 struct KeptCopy: Sendable {
     let store: ShardStore
     let position: CopyPosition
+    /// The version of its newest record or entry.
+    let newest: Version
     var mark: CopyMark
     /// No replica of this process has used the store, so its deadlines are by the wall clock.
     var isByWallClock = false
+
+    var state: CopyState { CopyState(position: position, newest: newest, hasWitnessedSets: !mark.sets.isEmpty) }
 }
 
 /// R15: a node keeps these until a better copy is complete. They change only under the coordinator's lock.
@@ -56,10 +65,25 @@ final class KeptCopies: Sendable {
 }
 
 extension ShardStream {
+    /// Nil = the node has no replica.
+    var copyState: CopyState? {
+        guard let store else { return nil }
+        // The first pages may come before the stream does.
+        let floor = last.isNone && store.statistics.liveCount > 0 ? Version(view: view, count: 0) : .none
+        return CopyState(position: position, newest: max(last, floor), hasWitnessedSets: !keptSets.isEmpty)
+    }
+
+    /// S13: the Sets that stay with the records if the replica ends now. Those of its earlier time as a member count
+    /// until it has caught up.
+    var keptSets: [KeptSet] {
+        guard role.isMember else { return loggedPosition.isMixed ? mark?.sets ?? [] : [] }
+        return keeps(.keptWitness) ? witnessed.sets.map { KeptSet(request: $0.request, takenAt: $0.takenAt) } : []
+    }
+
     /// The mark that this replica's records have if it ends now.
     var markAtEnd: CopyMark {
         var next = role.isMember ? CopyMark(version: commit, isExact: true) : mark ?? CopyMark(version: .none)
-        if role.isMember, keeps(.keptWitness) { next.sets = witnessed.sets.map { $0.kept(after: last) } }
+        next.sets = keptSets
         guard let (entries, _) = entries(from: tail.start, maxBytes: .max) else { return next }
         StreamEntry.forEach(in: entries) { entry in
             entry.forEachRecord { record, _ in next.suspects[Array(record.key)] = entry.header.version }

@@ -1,5 +1,6 @@
 import KVCore
 import KVDiskLog
+import KVMembership
 import KVStorage
 import KVWire
 import Synchronization
@@ -16,19 +17,25 @@ struct ShardCopier: Sendable {
     let source: String
     /// The source must know this view.
     let view: UInt64
+    /// See `Copies.Progress.id`; nil = it asks for no pages.
+    private let id: UInt64?
 
     /// The work of one slice over local records, in nanoseconds by estimate.
     static let sliceBudget = 300_000
     /// How long a page waits while the disk is behind. Without that, a fast link would make the log drop records.
     private static let busyDiskMilliseconds: UInt64 = 5
 
-    init(_ node: Node, shard: Int, from source: String, view: UInt64) {
+    init(_ node: Node, shard: Int, from source: String, view: UInt64, id: UInt64? = nil) {
+        self.id = id
         self.node = node
         self.shard = shard
         self.source = source
         self.view = view
         generation = node.generation(of: shard)
     }
+
+    /// No later copy of the shard has begun, as one does when the source is dropped.
+    private var isCurrent: Bool { id == nil || node.copies.progress(of: shard)?.id == id }
 
     /// Asks for all pages of a part, and merges them.
     /// - Parameter visit: sees each page after it is merged.
@@ -38,6 +45,7 @@ struct ShardCopier: Sendable {
         visit: @escaping @Sendable (GetShardContentsResponse) -> Void = { _ in },
         _ completion: @escaping Completion
     ) {
+        guard isCurrent else { return completion(.failure(.replicaEnded)) }
         if let log = node.log, log.records.isBusy {
             guard node.generation(of: shard) == generation else { return completion(.failure(.replicaEnded)) }
             log.flushSoon()
@@ -54,11 +62,12 @@ struct ShardCopier: Sendable {
         node.environment.send(request, to: source, timeoutMilliseconds: UInt32(node.times.bulk)) { result in
             do throws(RPCError) {
                 let page = try result.get()
-                if part.part == .witnessed { try keepSets(of: page) } else { try take(page) }
+                guard isCurrent else { throw .replicaEnded }
+                try take(page)
                 visit(page)
                 let bytes = page.values.reduce(0) { $0 + $1.key.count + $1.value.count }
                 node.copies.count(keys: page.values.count, bytes: bytes, of: shard)
-                let (members, isRepair) = node.replication.withLock { $0.urgency(of: shard) }
+                let (members, isRepair) = node.membership { $0.urgency(of: shard) }
                 @Sendable func next() {
                     guard !page.nextPageToken.isEmpty else { return completion(.success(())) }
                     // A replica that catches up needs little, so it does not wait behind whole copies.
@@ -72,9 +81,7 @@ struct ShardCopier: Sendable {
                         }
                     }
                 }
-                let pause =
-                    part.isOfKeptCopy
-                    ? 0 : node.copies.pause(after: bytes, isRepair: isRepair, now: node.environment.now)
+                let pause = node.copies.pause(after: bytes, isRepair: isRepair, now: node.environment.now)
                 if pause == 0 { next() } else { node.environment.after(milliseconds: pause, next) }
             } catch { completion(.failure(error)) }
         }
@@ -120,40 +127,6 @@ struct ShardCopier: Sendable {
             let message = "the memory limit of \(pool.limitBytes) bytes is reached: raise --max-memory"
             throw RPCError(.resourceExhausted, message, reason: .memoryFull)
         }
-    }
-
-    private func keepSets(of page: GetShardContentsResponse) throws(RPCError) {
-        let sets = page.values.map { KeptSet(value: $0, since: node.environment.now) }
-        let isKept = node.withStream(shard) { stream in
-            guard stream.generation == generation else { return false }
-            var mark = stream.mark ?? CopyMark(version: .none)
-            // An earlier attempt may have fetched them.
-            mark.sets += sets.filter { set in
-                !mark.sets.contains { $0.value.version == set.value.version && $0.value.key == set.value.key }
-            }
-            stream.mark = mark
-            return true
-        }
-        guard isKept else { throw .replicaEnded }
-    }
-
-    /// S13: call it when all copies are merged. The Sets get the version with which the new stream begins.
-    func storeKeptSets() -> Result<Void, RPCError> {
-        let (sets, start) = node.withStream(shard) { ($0.mark?.sets ?? [], $0.last) }
-        let context = node.context
-        let isStored = withStore { store in
-            // Of two Sets of a key, that of the longer copy counts.
-            sets.sorted { $0.value.version > $1.value.version }.allSatisfy { set in
-                var value = set.value(at: context.now)
-                let newest = value.key.withUnsafeBytes { store.version(of: $0, hash: node.pool.hash($0)) }
-                guard max(newest, store.horizon) <= value.version || node.ablations.contains(.keptOrder) else {
-                    return true
-                }
-                value.version = start
-                return node.withStream(shard) { $0.put(value, in: store, ignoresLimit: true, context) }
-            }
-        }
-        return isStored == true ? .success(()) : .failure(.replicaEnded)
     }
 
     /// Changes the store and the log under the shard's lock, so that both have the same order.
@@ -235,22 +208,16 @@ extension ShardStream {
     }
 }
 
-extension ShardCopy {
-    /// R10: it asks a source of a recovery, which is no member.
-    var isOfKeptCopy: Bool { part == .kept || part == .witnessed }
-}
-
 extension RPCError {
     static let replicaEnded = RPCError(.cancelled, "the replica has ended")
-    static let copyIsAhead = RPCError(.dataLoss, "this node's copy has records that the shard has lost")
 }
 
 extension Node {
     /// S8, S9: a joining replica copies the records and the calls, and then catches up with the stream. The source
     /// knows its view, so the source has every entry that can still be committed without the joining replica.
-    func copy(_ shard: Int, joined: UInt64, from source: String) {
-        let copier = ShardCopier(self, shard: shard, from: source, view: joined)
-        copies.begin(shard, from: source, now: environment.now)
+    func copy(_ shard: Int, joined: UInt64, from source: String, id: UInt64) {
+        let copier = ShardCopier(self, shard: shard, from: source, view: joined, id: id)
+        copies.begin(shard, id: id, from: source, now: environment.now)
         let pages: [ShardCopier.Step] = [
             { [self] next in
                 guard let mark = withStream(shard, { $0.mark }) else { return copier.copyAll(.records, next) }
@@ -270,8 +237,8 @@ extension Node {
         ]
         let steps = (withStream(shard) { $0.hasAllPages } ? [] : pages) + completion
         ShardCopier.run(steps[...]) { [self] result in
-            copies.end(shard)
-            step(.copied(shard: shard, joined: joined, result))
+            copies.end(shard, id: id)
+            step(.copied(shard: shard, id: id, result))
         }
     }
 
@@ -283,27 +250,15 @@ extension Node {
             var mark = mark
             // After a loss of its memory, the shard may lack records that were committed.
             if mark.version.view < streamStart, !ablations.contains(.markStream) { mark.isExact = false }
-            CatchUp(copier, mark, view: max(copier.view, opening.view), streamStart: streamStart).run(completion)
+            CatchUp(copier, mark, view: max(copier.view, opening.view)).run(completion)
         }
     }
 
     // MARK: A new primary
 
-    func gather(_ shard: Int, view: UInt64, from name: String, _ part: GatheredPart) {
-        let copier = ShardCopier(self, shard: shard, from: name, view: view)
-        @Sendable func end(_ isDone: Bool) { step(.gathered(shard: shard, view: view, node: name, isDone: isDone)) }
-        @Sendable func keep(_ result: Result<Void, RPCError>) {
-            guard case .success = result else { return end(false) }
-            copier.flush { end((try? $0.get()) != nil) }
-        }
-        let sets: ShardCopier.Step = { copier.copy(ShardCopy(part: .witnessed, view: view), $0) }
-        switch part {
-        case .tail: gatherTail(copier, end)
-        case .copy: ShardCopier.run([sets, { copier.copyAll(.kept, $0) }], keep)
-        case .newerRecords:
-            let horizon = copier.withStore { $0.horizon } ?? .none
-            ShardCopier.run([sets, { copier.copy(ShardCopy(part: .kept, view: view, since: horizon), $0) }], keep)
-        case .ownDisk: keep(copier.storeKeptSets())
+    func gather(_ shard: Int, view: UInt64, from name: String) {
+        gatherTail(ShardCopier(self, shard: shard, from: name, view: view)) { isDone in
+            self.step(.gathered(shard: shard, view: view, node: name, isDone: isDone))
         }
     }
 

@@ -1,3 +1,4 @@
+import KVMembership
 package import KVRegistry
 package import KVSharding
 import KVCore
@@ -10,6 +11,7 @@ extension Node {
     /// The effects of a step outside of the node's own state.
     struct Outcome {
         var heartbeat: HeartbeatResponse?
+        var positions: GetPositionsResponse?
         var recovery: RecoverResponse?
     }
 
@@ -18,6 +20,7 @@ extension Node {
     /// What the registry holds, at first, or what changed in it.
     package func registryChanged(_ entries: [RegistryEntry]) {
         settings.take(entries)
+        step(.level(isDurable: settings.durability == .durable))
         step(.registry(entries))
     }
 
@@ -39,22 +42,22 @@ extension Node {
         report(.memoryFull(limitBytes: pool.limitBytes))
     }
 
-    /// The shard map in force; nil before the first.
-    package var map: ShardMap? { replication.withLock { $0.map } }
-
-    /// The number of the map in force, 0 before the first.
-    package var mapEpoch: UInt64 { replication.withLock { $0.epoch } }
-
-    /// Where the nodes of the cluster are, those that the map does not name any more too.
-    package var addresses: [String: NodeAddress] {
-        replication.withLock { coordinator in
-            let names = Set(coordinator.registrations.keys).union(coordinator.map?.nodes.keys.map(\.self) ?? [])
-            return names.reduce(into: [:]) { $0[$1] = coordinator.address(of: $1) }
-        }
+    /// Reads what the coordinator knows. `body` runs under its lock, so that no step has to copy that state.
+    func membership<Result: Sendable>(_ body: (MembershipStatus) -> Result) -> Result {
+        replication.withLock { body($0.status) }
     }
 
+    /// The shard map in force; nil before the first.
+    package var map: ShardMap? { membership { $0.map } }
+
+    /// The number of the map in force, 0 before the first.
+    package var mapEpoch: UInt64 { membership { $0.epoch } }
+
+    /// Where the nodes of the cluster are, those that the map does not name any more too.
+    package var addresses: [String: NodeAddress] { membership { $0.addresses } }
+
     /// Another process has registered under this node's name: this one is to end.
-    package var isReplaced: Bool { replication.withLock { $0.isReplaced } }
+    package var isReplaced: Bool { membership { $0.isReplaced } }
 
     /// The node is shutting down: it gives up its replicas where others have the shard. Wait while `isHandoverPending`,
     /// as long as that is worth it.
@@ -63,10 +66,10 @@ extension Node {
         step(.leave)
     }
 
-    package var isHandoverPending: Bool { replication.withLock { $0.isHandoverPending } }
+    package var isHandoverPending: Bool { membership { $0.isHandoverPending } }
 
     /// The shards that have no member left if this process ends now.
-    package var lastHeldShards: [Int] { replication.withLock { $0.lastHeldShards } }
+    package var lastHeldShards: [Int] { membership { $0.lastHeldShards } }
 
     /// Why the newest map was refused, for the status; empty = it is in force.
     package func setMapError(_ message: String) { info.statusInputs.withLock { $0.mapError = message } }
@@ -78,9 +81,15 @@ extension Node {
 
     /// S2, S7: takes on the views that a primary sends.
     func take(views: [HeartbeatResponse.ViewEntry]) {
-        guard !views.isEmpty, replication.withLock({ $0.incarnation > 0 }) else { return }
+        guard !views.isEmpty, membership({ $0.isRegistered }) else { return }
         let shards = views.filter { $0.key.hasPrefix("shard/") }
         step(.registry(shards.map { RegistryEntry(key: $0.key, value: $0.value, revision: $0.revision) }))
+    }
+
+    /// R10: the node takes on the views first, so no primary of an earlier view moves a position afterwards.
+    func positions(_ request: GetPositionsRequest) -> GetPositionsResponse {
+        take(views: request.shards.compactMap(\.entry))
+        return step(.positionsWanted(request)).positions ?? GetPositionsResponse()
     }
 
     // MARK: Steps
@@ -103,7 +112,7 @@ extension Node {
     /// - Returns: false = it concerns others, and is done without the lock.
     private func perform(_ action: ReplicationAction, _ outcome: inout Outcome) -> Bool {
         switch action {
-        case .host(let shard, _): host(shard)
+        case .host(let shard): host(shard)
         case .eraseCopy(let shard): eraseCopy(shard)
         case .drop(let shard): drop(shard)
         case .publish(let shard, let publication): publish(shard, publication)
@@ -112,8 +121,11 @@ extension Node {
             response.hasRoom = hasRoom
             response.unflushedMilliseconds = log?.unflushed(now: environment.now) ?? 0
             outcome.heartbeat = response
+        case .answerPositions(let response): outcome.positions = response
         case .answerRecover(let response): outcome.recovery = response
-        case .report, .askForGrant, .replace, .readRegistry, .findEnded, .copy, .gather, .setAside: return false
+        case .report, .askForGrant, .askForPositions, .replace, .readRegistry, .findEnded, .copy, .gather, .flush,
+            .setAside:
+            return false
         }
         return true
     }
@@ -126,16 +138,23 @@ extension Node {
             environment.send(request, to: name, timeoutMilliseconds: UInt32(times.silence)) { result in
                 self.step(.heartbeatEnded(node: name, sentAt: sentAt, result))
             }
+        case .askForPositions(name, let request): step(.positions(node: name, request, positions(request)))
+        case .askForPositions(let other, let request):
+            environment.send(request, to: other, timeoutMilliseconds: UInt32(times.isolation)) { result in
+                self.step(.positions(node: other, request, try? result.get()))
+            }
         case .replace(let changes): environment.replace(changes) { self.step(.replaced($0)) }
         case .readRegistry: environment.readRegistry { self.registryChanged($0) }
         case .findEnded(let processes):
             environment.findEnded(processes) { ended in
                 if !ended.isEmpty { self.step(.ended(ended)) }
             }
-        case .copy(let shard, let joined, let source): copy(shard, joined: joined, from: source)
-        case .gather(let shard, let view, let name, let part): gather(shard, view: view, from: name, part)
-        case .setAside(let name): setAside(name)
-        case .host, .eraseCopy, .drop, .publish, .lease, .answerHeartbeat, .answerRecover: break
+        case .copy(let shard, let joined, let source, let id): copy(shard, joined: joined, from: source, id: id)
+        case .gather(let shard, let view, let name): gather(shard, view: view, from: name)
+        case .flush(let shard, let view): flushAllReplicas(of: shard, view: view)
+        case .setAside(let shard, let view, let incarnation):
+            setAside(AsideName(shard: shard, view: view, incarnation: incarnation))
+        case .host, .eraseCopy, .drop, .publish, .lease, .answerHeartbeat, .answerPositions, .answerRecover: break
         }
     }
 

@@ -1,5 +1,6 @@
 import CKeyValueProto
 import KVCore
+import KVMembership
 import KVStorage
 import KVWire
 

@@ -1,6 +1,7 @@
 import CKeyValueProto
 import KVCore
 import KVDiskLog
+import KVMembership
 import KVWire
 
 /// Has a write executed by its shard's stream, and holds the answer until that is committed (S1, S4).
@@ -78,17 +79,21 @@ extension NodeHandler {
             isWitnessed: exchange.request.pointee.method == .passOn,
             isNamedHere: options.call.isNone
         )
-        let need: HeldAnswers.Need = write.isDurable ? .disks : .members
+        var need: HeldAnswers.Need = write.isDurable ? .disks : .members
         let (context, start) = (context(exchange.now), exchange.output.count)
         // The generation of the replica that has to hold the answer; nil = it leaves at once.
         var holder: UInt64?
         let execution = withStream(shard) { stream -> ShardStream.Execution in
+            let isRaised = !write.isDurable && stream.raises(options.durability)
+            if isRaised { (write.isDurable, need) = (true, .disks) }
             guard held.pointee.bytes(of: shard, need) < stream.settings.shareBytes else { return .refused(.overloaded) }
             if write.isNamedHere {
                 let began = max(stream.settings.wall(at: context.now).milliseconds, stream.calls.floor &+ 1)
                 write.call = held.pointee.nameCall(of: shard, need, began: began)
             }
             write.diskRefusal = diskRefusal(options.durability, isDurable: write.isDurable, in: stream)
+            // The next view lets the write have its own level.
+            if isRaised, write.diskRefusal != nil { write.diskRefusal = .notReady(shard: shard) }
             let execution = body(&stream, write, context)
             guard case .done(let version, let isRepeated) = execution else { return execution }
             guard write.isDurable || version > stream.acknowledged,
@@ -129,7 +134,8 @@ extension NodeHandler {
         let (write, context) = (Write(call: options.call), context(exchange.now))
         let (level, isDurable) = (options.durability, settings.isDurable(options.durability))
         let isTaken = withStream(shard) { stream in
-            guard !isDurable, diskRefusal(level, isDurable: false, in: stream) == nil, !stream.awaitsSeveralKeys
+            guard !isDurable, !stream.raises(level), diskRefusal(level, isDurable: false, in: stream) == nil,
+                !stream.awaitsSeveralKeys
             else { return false }
             guard stream.role.isPrimary else {
                 return stream.witness(set, as: write, level: level, view: options.view, context)

@@ -1,4 +1,5 @@
 package import KVCore
+import KVMembership
 import KVSharding
 import KVStorage
 package import KVWire

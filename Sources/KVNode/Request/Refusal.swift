@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVStorage
 import KVSharding
 import KVWire
@@ -79,6 +80,8 @@ enum Refusal: Error {
         case .overflow(let counter):
             RPCError(.outOfRange, "the counter is \(counter), and the sum would not fit into a signed 64-bit integer")
         case .tooOld(let floor): Self.tooOld(floor: floor, node)
+        case .notHosted(let shard) where node.isShard(shard) && node.directory.isWaiting(for: shard):
+            node.directory.notReady(shard)
         case .notHosted(let shard):
             RPCError(
                 .notFound,

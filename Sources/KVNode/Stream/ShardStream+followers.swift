@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 
 /// What the primary knows of another replica of its view.
 struct Follower {

@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import Synchronization
 
 /// What a replica remembers of earlier moments, to know what it may forget.

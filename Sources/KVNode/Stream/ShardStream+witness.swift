@@ -1,4 +1,6 @@
 import KVCore
+import KVMembership
+import KVStorage
 import KVWire
 import Synchronization
 
@@ -12,12 +14,6 @@ struct WitnessedSets {
         var passAt: MonotonicTime
 
         var bytes: Int { request.key.count + request.value.count }
-
-        func kept(after last: Version) -> KeptSet {
-            let ttl = request.ttlMilliseconds
-            let value = ShardValue(key: request.key, value: request.value, ttlMillisecondsRemaining: ttl, version: last)
-            return KeptSet(value: value, since: takenAt)
-        }
     }
 
     /// A read of a key looks through them all.
@@ -44,8 +40,7 @@ extension ShardStream {
         view named: UInt64,
         _ context: StreamContext
     ) -> Bool {
-        // Before the view's opening entry it may lack the floor that follows a loss, and its `last` is not above all
-        // that earlier primaries wrote (S13).
+        // Before the view's opening entry it may lack the floor that follows a loss.
         guard named == view && last.view == view || !keeps(.witnessView), publication?.isFirstMember == false,
             !opening.isNone,
             refusal(of: write, context) == nil, !lacksRoom(for: set)
@@ -99,6 +94,16 @@ extension ShardStream {
             releaseWitnessed()
         }
         return overdue.sorted { $0.call.number < $1.call.number }
+    }
+
+    /// S13: the replica begins a stream with its kept copy, so it witnesses again what it witnessed with that copy.
+    mutating func witnessAgain(_ sets: [KeptSet], _ context: StreamContext) {
+        for set in sets {
+            let hash = set.request.key.withUnsafeBytes { settings.pool.hash($0) }
+            let request = set.request(at: context.now)
+            witnessed.sets.append(.init(request: request, hash: hash, takenAt: context.now, passAt: .max))
+            gate.pointee.hasWitnessed.store(true, ordering: .sequentiallyConsistent)
+        }
     }
 
     /// S12: a new primary executes what it has witnessed. A later call of a client may close an earlier one.

@@ -1,5 +1,6 @@
 import KVCore
 import KVDiskLog
+import KVMembership
 import KVSharding
 import KVStorage
 import KVWire
@@ -100,6 +101,7 @@ struct ShardStream: ~Copyable {
     private(set) var publication: Publication?
     private(set) var role = ReplicaRole()
     private(set) var hasEnoughMembers = true
+    private var durableWrites = ShardView.DurableWrites.onRequest
 
     /// The newest entry's version; none = the stream has not begun here.
     var last = Version.none
@@ -212,10 +214,15 @@ struct ShardStream: ~Copyable {
         precondition(next.view >= view, "views follow each other")
         let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
         (view, role, publication) = (next.view, next.role, next)
-        if role.isMember { mark = nil }
+        durableWrites = next.durableWrites
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
         if next.role.isMember || next.isFirstMember {
-            if last.view < next.streamStart { begin(in: next.streamStart) }
+            if last.view < next.streamStart {
+                begin(in: next.streamStart)
+                // A mixed copy may have later writes of the same keys.
+                if !startPosition.isMixed { witnessAgain(mark?.sets ?? [], context) }
+            }
+            mark = nil
             complete()
             completionIsFlushed()
         } else {
@@ -370,6 +377,16 @@ struct ShardStream: ~Copyable {
     }
 
     // MARK: The disk
+
+    /// R18: whether the view makes a write durable that is not so by its own level. The node then proposes a view that
+    /// allows the lower level.
+    @inline(__always)
+    func raises(_ level: DurabilityLevel) -> Bool {
+        if case .onRequest = durableWrites { return false }
+        if case .ofServer = level { return true }
+        gate.pointee.hasLoweredWrite.store(true, ordering: .relaxed)
+        return durableWrites == .all && keeps(.loweredLevel)
+    }
 
     /// A flush begins that covers all entries so far.
     mutating func beginFlush() -> ShardFlush {

@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVWire
 
 /// Sends the streams of all shards that a node leads: one Store to each other node in each pass of its event loop.

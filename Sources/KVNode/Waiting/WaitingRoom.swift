@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVSharding
 import KVWire
 import Synchronization

@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVWire
 
 /// Collects the changes of a watch from all its shards, and answers its requests (W1 to W4).

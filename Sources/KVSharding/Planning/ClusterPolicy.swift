@@ -1,5 +1,3 @@
-internal import KVCore
-
 /// What a planned cluster should look like: the registry's key `policy`.
 package struct ClusterPolicy: Sendable, Hashable {
     package static let key = "policy"
@@ -20,6 +18,7 @@ package struct ClusterPolicy: Sendable, Hashable {
     package var pausedUntilMilliseconds: UInt64 = 0
     /// The nodes that are to have no shards.
     package var removed: Set<String> = []
+    package var unknownFields = UnknownFields()
 
     /// How long a node that has returned must answer before it gets replicas, and before its absence is forgotten.
     package var steadyAfterMilliseconds: UInt64 { min(60_000, replaceAfterMilliseconds / 5) }
@@ -36,29 +35,31 @@ package struct ClusterPolicy: Sendable, Hashable {
         self.init(nodeCount: max(1, map.nodes.count), shardCount: map.numShards, replicas: max(1, replicas))
         minMembers = map.minMembers
     }
+}
 
-    package var json: [UInt8] {
-        var text = "{\"mode\": \"\(isPlanned ? "planned" : "file")\", \"nodes\": \(nodeCount), "
-        text += "\"numShards\": \(shardCount), \"replicas\": \(replicas), "
-        if let minMembers { text += "\"minMembers\": \(minMembers), " }
-        text += "\"replaceAfterMs\": \(replaceAfterMilliseconds), \"pausedUntil\": \(pausedUntilMilliseconds), "
-        text += "\"removed\": [\(removed.sorted().map(JSONText.quoted).joined(separator: ", "))]}"
-        return Array(text.utf8)
+extension ClusterPolicy: RegistryValue {
+    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+        isPlanned = try fields.take("planned")
+        nodeCount = try fields.take("nodes")
+        shardCount = try fields.take("numShards")
+        replicas = try fields.take("replicas")
+        minMembers = try fields.takeIfPresent("minMembers")
+        replaceAfterMilliseconds = try fields.take("replaceAfterMs")
+        pausedUntilMilliseconds = try fields.take("pausedUntilMs")
+        removed = Set(try fields.take("removed") as [String])
+        guard (1...ShardMap.maxShards).contains(shardCount), (1...255).contains(replicas),
+            (1...255).contains(minMembers ?? 1)
+        else { throw RegistryValueError("\"numShards\", \"replicas\" or \"minMembers\" is out of range") }
     }
 
-    /// Nil for what is no policy.
-    package init?(json: [UInt8]) {
-        guard let document = RegistryDocument(json), let mode = document.string("mode"),
-            let nodes = document.number("nodes"), let shards = document.number("numShards"),
-            let replicas = document.number("replicas"), let wait = document.number("replaceAfterMs"),
-            (1...UInt64(ShardMap.maxShards)).contains(shards), (1...255).contains(replicas),
-            (1...255).contains(document.number("minMembers") ?? 1)
-        else { return nil }
-        self.init(nodeCount: Int(clamping: nodes), shardCount: Int(shards), replicas: Int(replicas))
-        isPlanned = mode == "planned"
-        minMembers = document.number("minMembers").map { Int($0) }
-        replaceAfterMilliseconds = wait
-        pausedUntilMilliseconds = document.number("pausedUntil") ?? 0
-        removed = Set(document.strings("removed"))
+    package func write(to fields: inout RegistryWriter) {
+        fields.put("planned", isPlanned)
+        fields.put("nodes", nodeCount)
+        fields.put("numShards", shardCount)
+        fields.put("replicas", replicas)
+        fields.put("minMembers", minMembers)
+        fields.put("replaceAfterMs", replaceAfterMilliseconds)
+        fields.put("pausedUntilMs", pausedUntilMilliseconds)
+        fields.put("removed", removed.sorted())
     }
 }

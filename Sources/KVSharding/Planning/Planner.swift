@@ -113,7 +113,7 @@ private struct Round {
         let lists = input.views.indices.map { (input.map?.members(of: $0 + 1) ?? []).map { numbers[$0]! } }
         let members = input.views.map { $0?.members.compactMap { numbers[$0.node] } ?? [] }
         let live = input.views.map { view -> [Int] in
-            guard let view, view.recovering.isEmpty else { return [] }
+            guard let view else { return [] }
             return view.members.compactMap { member in
                 numbers[member.node].flatMap {
                     conditions[$0].answers && incarnations[$0] <= member.incarnation ? $0 : nil

@@ -31,18 +31,12 @@ extension ShardCopy {
         case records = 0
         case digests = 1
         case calls = 2
-        /// The records that the recipient keeps without being a member, for a shard that all members have lost.
-        case kept = 3
-        /// The Sets that it witnessed when it was last a member. The version of each is that of its last entry then.
-        case witnessed = 4
 
         /// A value that this version does not know counts as the first one.
         package init(_ value: Kv__ShardCopy__Part) {
             switch value.rawValue {
             case 1: self = .digests
             case 2: self = .calls
-            case 3: self = .kept
-            case 4: self = .witnessed
             default: self = .records
             }
         }

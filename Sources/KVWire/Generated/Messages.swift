@@ -1396,7 +1396,7 @@ package struct ShardCopy: GeneratedMessage, Hashable {
     package var part: ShardCopy.Part
     /// The recipient must know this view, or a newer one.
     package var view: UInt64
-    /// RECORDS and KEPT: only those with a greater version.
+    /// RECORDS: only those with a greater version.
     package var since: Version
     /// RECORDS: only those of these buckets of the digests, a bit for each; empty = of all.
     package var buckets: [UInt8]
@@ -2521,32 +2521,37 @@ package struct GetViewRequest: GeneratedMessage, Hashable {
     }
 }
 
-/// An operator's word that a node will not come back with what it had of a shard.
+/// An operator's word that a node will not come back with what it had of a shard, or that a reported loss is known.
 package struct RecoverRequest: GeneratedMessage, Hashable {
     package var shard: Int
     /// The node that is lost. Empty = the disks without which the shard's members have started are lost.
     package var node: String
     /// False = only tell what would happen.
     package var isConfirmed: Bool
+    /// If set, nothing is given up. The shard's primary stops reporting a loss that this view or an earlier one recorded.
+    package var acknowledgedView: UInt64
 
     package init(
         shard: Int = 0,
         without node: String = "",
-        isConfirmed: Bool = false
+        isConfirmed: Bool = false,
+        acknowledgedView: UInt64 = 0
     ) {
         self.shard = shard
         self.node = node
         self.isConfirmed = isConfirmed
+        self.acknowledgedView = acknowledgedView
     }
 
     package init(_ message: Kv__RecoverRequest) {
         self.shard = Int(clamping: message.shard)
         self.node = String(cString: message.without!)
         self.isConfirmed = message.confirmed != 0
+        self.acknowledgedView = message.acknowledged_view
     }
 
     package var maxEncodedBytes: Int {
-        var count = 22
+        var count = 32
         count += self.node.utf8.count
         return count
     }
@@ -2566,6 +2571,7 @@ package struct RecoverRequest: GeneratedMessage, Hashable {
         message.shard = Int32(clamping: self.shard)
         message.without = arena.text(self.node)
         message.confirmed = self.isConfirmed ? 1 : 0
+        message.acknowledged_view = self.acknowledgedView
         return message
     }
 }
@@ -3295,5 +3301,205 @@ package struct GatherResponse: GeneratedMessage, Hashable {
         message.entries = self.entries.viewed
         message.now_ms = self.now
         return message
+    }
+}
+
+/// A node that recovers shards asks another one how far its copies reach.
+package struct GetPositionsRequest: GeneratedMessage, Hashable {
+    package var shards: [GetPositionsRequest.Shard]
+
+    package init(
+        shards: [GetPositionsRequest.Shard] = []
+    ) {
+        self.shards = shards
+    }
+
+    package init(_ message: Kv__GetPositionsRequest) {
+        self.shards = UnsafeBufferPointer(start: message.shards, count: message.n_shards).map { GetPositionsRequest.Shard($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 7
+        count += 7 * self.shards.count
+        for element in self.shards { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetPositionsRequest {
+        var message = Kv__GetPositionsRequest()
+        kv__get_positions_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetPositionsRequest {
+        var message = Self.blank
+        message.n_shards = self.shards.count
+        message.shards = arena.list(self.shards) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+extension GetPositionsRequest {
+    package struct Shard: GeneratedMessage, Hashable {
+        package var shard: Int
+        /// The recipient must have exactly this view.
+        package var view: UInt64
+        /// The view, which the recipient may not know yet.
+        package var entry: HeartbeatResponse.ViewEntry?
+
+        package init(
+            shard: Int = 0,
+            view: UInt64 = 0,
+            entry: HeartbeatResponse.ViewEntry? = nil
+        ) {
+            self.shard = shard
+            self.view = view
+            self.entry = entry
+        }
+
+        package init(_ message: Kv__GetPositionsRequest__Shard) {
+            self.shard = Int(clamping: message.shard)
+            self.view = message.view
+            self.entry = message.entry == nil ? nil : HeartbeatResponse.ViewEntry(message.entry!.pointee)
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 29
+            count += self.entry?.maxEncodedBytes ?? 0
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__GetPositionsRequest__Shard {
+            var message = Kv__GetPositionsRequest__Shard()
+            kv__get_positions_request__shard__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__GetPositionsRequest__Shard {
+            var message = Self.blank
+            message.shard = Int32(clamping: self.shard)
+            message.view = self.view
+            message.entry = self.entry?.stored(in: &arena)
+            return message
+        }
+    }
+}
+
+package struct GetPositionsResponse: GeneratedMessage, Hashable {
+    /// Of the process that answers.
+    package var incarnation: UInt64
+    /// The node has all that its processes had from this incarnation on.
+    package var intactSince: UInt64
+    /// Shards for which it cannot answer yet are left out.
+    package var positions: [GetPositionsResponse.Position]
+
+    package init(
+        incarnation: UInt64 = 0,
+        intactSince: UInt64 = 0,
+        positions: [GetPositionsResponse.Position] = []
+    ) {
+        self.incarnation = incarnation
+        self.intactSince = intactSince
+        self.positions = positions
+    }
+
+    package init(_ message: Kv__GetPositionsResponse) {
+        self.incarnation = message.incarnation
+        self.intactSince = message.intact_since
+        self.positions = UnsafeBufferPointer(start: message.positions, count: message.n_positions).map { GetPositionsResponse.Position($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 27
+        count += 7 * self.positions.count
+        for element in self.positions { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetPositionsResponse {
+        var message = Kv__GetPositionsResponse()
+        kv__get_positions_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetPositionsResponse {
+        var message = Self.blank
+        message.incarnation = self.incarnation
+        message.intact_since = self.intactSince
+        message.n_positions = self.positions.count
+        message.positions = arena.list(self.positions) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+extension GetPositionsResponse {
+    package struct Position: GeneratedMessage, Hashable {
+        package var shard: Int
+        /// Of the copy's last entry; 0 = there is no copy, or it is damaged.
+        package var version: Version
+        /// The copy was catching up or is damaged, so it is not exactly the shard after that entry.
+        package var isMixed: Bool
+        /// Of its newest record or entry.
+        package var newestVersion: Version
+        /// It comes with replicated Sets that its entries lack.
+        package var hasWitnessedSets: Bool
+
+        package init(
+            shard: Int = 0,
+            version: Version = .none,
+            isMixed: Bool = false,
+            newestVersion: Version = .none,
+            hasWitnessedSets: Bool = false
+        ) {
+            self.shard = shard
+            self.version = version
+            self.isMixed = isMixed
+            self.newestVersion = newestVersion
+            self.hasWitnessedSets = hasWitnessedSets
+        }
+
+        package init(_ message: Kv__GetPositionsResponse__Position) {
+            self.shard = Int(clamping: message.shard)
+            self.version = Version(rawValue: message.version)
+            self.isMixed = message.mixed != 0
+            self.newestVersion = Version(rawValue: message.newest_version)
+            self.hasWitnessedSets = message.has_witnessed_sets != 0
+        }
+
+        package var maxEncodedBytes: Int {
+            38
+        }
+
+        @inline(__always)
+        static var blank: Kv__GetPositionsResponse__Position {
+            var message = Kv__GetPositionsResponse__Position()
+            kv__get_positions_response__position__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__GetPositionsResponse__Position {
+            var message = Self.blank
+            message.shard = Int32(clamping: self.shard)
+            message.version = self.version.rawValue
+            message.mixed = self.isMixed ? 1 : 0
+            message.newest_version = self.newestVersion.rawValue
+            message.has_witnessed_sets = self.hasWitnessedSets ? 1 : 0
+            return message
+        }
     }
 }

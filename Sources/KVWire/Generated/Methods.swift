@@ -48,6 +48,8 @@ extension Method {
     @inlinable public static var gather: Method { Method(rawValue: 0x0103) }
     /// `kv.Peer.PassOn`.
     @inlinable public static var passOn: Method { Method(rawValue: 0x0104) }
+    /// `kv.Peer.GetPositions`.
+    @inlinable public static var getPositions: Method { Method(rawValue: 0x0105) }
 }
 
 extension GetRequest: RequestMessage {
@@ -153,4 +155,9 @@ extension StoreRequest: RequestMessage {
 extension GatherRequest: RequestMessage {
     package typealias Response = GatherResponse
     package static var method: Method { .gather }
+}
+
+extension GetPositionsRequest: RequestMessage {
+    package typealias Response = GetPositionsResponse
+    package static var method: Method { .getPositions }
 }

@@ -1,6 +1,7 @@
 import KVCore
 import KVDiskLog
 import KVNode
+import KVSharding
 
 /// The records of some data directories and backups.
 struct RecordArchive: Sendable {

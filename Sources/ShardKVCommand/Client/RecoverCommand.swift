@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import KVNode
 import KVRegistry
 import KVSharding
 import KVConnections
@@ -11,7 +12,7 @@ import ShardKVServer
 struct RecoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "recover",
-        abstract: "Let a shard go on without a node that will not come back.",
+        abstract: "Let a shard go on without a node that will not come back, or acknowledge a loss.",
         discussion: """
             A shard waits for a node that may have records which no other node has. If that node is lost for good, \
             this command ends the wait. It refuses while that node answers, or any node serves the shard. It first \
@@ -22,11 +23,15 @@ struct RecoverCommand: AsyncParsableCommand {
             A shard also waits if its members have started without their data directories. Mount those, and start the \
             nodes again. If the directories are lost for good, --without-disks ends the wait.
 
+            A recovery that may have lost acknowledged writes is reported by shardkv status and by the alert \
+            ShardKVRecordsLost. No restart ends that report; --acknowledge does.
+
             EXAMPLES
               shardkv status                             # tells which shard waits, and for which node
               shardkv recover --shard 3 --without n2
               shardkv recover --without n2               # all shards that wait for n2
               shardkv recover --without-disks            # all shards whose members have lost their disks
+              shardkv recover --acknowledge              # all shards that report a loss
             """
     )
 
@@ -39,6 +44,9 @@ struct RecoverCommand: AsyncParsableCommand {
     @Flag(help: "The data directories are lost without which running nodes have started.")
     var withoutDisks = false
 
+    @Flag(help: "Stop reporting the losses that shardkv status shows. No record changes.")
+    var acknowledge = false
+
     @Flag(help: "Do not ask.")
     var yes = false
 
@@ -46,11 +54,15 @@ struct RecoverCommand: AsyncParsableCommand {
     @OptionGroup var secret: ClusterSecretOption
     @OptionGroup var options: ClientOptions
 
+    private static let acknowledgementTimeout = Duration.seconds(15)
+
     private var lost: String { without ?? "the missing disks" }
 
     func validate() throws {
-        guard without?.isEmpty != true, (without != nil) != withoutDisks else {
-            throw ValidationError("name what is lost: either --without NODE or --without-disks")
+        guard without?.isEmpty != true, [without != nil, withoutDisks, acknowledge].count(where: { $0 }) == 1 else {
+            throw ValidationError(
+                "name what is lost: either --without NODE or --without-disks; or use --acknowledge alone"
+            )
         }
     }
 
@@ -71,6 +83,7 @@ struct RecoverCommand: AsyncParsableCommand {
             ?? answers.map(\.registry).first { $0.hasPrefix("etcd://") || options.shardMapPath.isEmpty }
         let servers = try await connect(to: status.map, registry: registry)
         defer { Task { await servers.close() } }
+        if acknowledge { return try await acknowledgeLosses(in: status, servers) }
         let names = status.nodes.filter { !$0.isSilent }.map(\.name)
         var plans: [(shard: Int, nodes: [String])] = []
         for shard in shard.map({ [$0] }) ?? waiting {
@@ -94,6 +107,42 @@ struct RecoverCommand: AsyncParsableCommand {
             }
             try StandardStream.output.write("shard \(shard) goes on without \(lost)\n")
         }
+    }
+
+    private func acknowledgeLosses(in status: ClusterStatus, _ servers: NodeConnections) async throws {
+        func losses(_ status: ClusterStatus) -> [Problem] {
+            status.problems.filter { $0.kind == .recordsLost && shard.map($0.shards.contains) != false }
+        }
+        let shown = losses(status)
+        if shown.isEmpty { return try StandardStream.output.write("no shard reports a loss\n") }
+        for problem in shown { try StandardStream.output.write("\(problem.statement)\n") }
+        guard try isConfirmed() else { throw CommandFailure("nothing was changed") }
+        // A loss after these views was not shown, and stays.
+        let views = status.newestViews
+        let shards = shard.map { [$0] } ?? Set(shown.flatMap(\.shards)).sorted()
+        var (open, latest) = (shards, status)
+        let deadline = ContinuousClock.now + Self.acknowledgementTimeout
+        while !open.isEmpty {
+            guard .now < deadline else {
+                throw CommandFailure(
+                    "\(open.listedShards): a loss is still reported; see shardkv status, and try again"
+                )
+            }
+            let primaries = latest.newestViews.compactMapValues { $0.members.first?.node }
+            for shard in open {
+                guard let view = views[shard]?.view, let primary = primaries[shard] else { continue }
+                _ = try await send(
+                    RecoverRequest(shard: shard, isConfirmed: true, acknowledgedView: view),
+                    [primary],
+                    servers
+                )
+            }
+            try await Task.sleep(for: .milliseconds(100))
+            latest = try await askAllNodes()
+            let reported = Set(losses(latest).flatMap(\.shards))
+            open = open.filter { reported.contains($0) || latest.statuses.isEmpty }
+        }
+        try StandardStream.output.write("\(shards.listedShards): the loss is acknowledged\n")
     }
 
     private func askAllNodes() async throws -> ClusterStatus {
@@ -179,8 +228,14 @@ struct RecoverCommand: AsyncParsableCommand {
         _ shard: Int,
         isConfirmed: Bool
     ) async throws(CommandFailure) -> [(node: String, answer: RecoverResponse)] {
+        try await send(RecoverRequest(shard: shard, without: without ?? "", isConfirmed: isConfirmed), names, servers)
+    }
+
+    /// Leaves out the nodes that do not answer.
+    private func send(_ request: RecoverRequest, _ names: [String], _ servers: NodeConnections)
+        async throws(CommandFailure) -> [(node: String, answer: RecoverResponse)]
+    {
         var answers: [(node: String, answer: RecoverResponse)] = []
-        let request = RecoverRequest(shard: shard, without: without ?? "", isConfirmed: isConfirmed)
         for name in names {
             let timeout = UInt32(clamping: options.plainTimeout.saturatedNanoseconds / 1_000_000)
             do throws(RPCError) {

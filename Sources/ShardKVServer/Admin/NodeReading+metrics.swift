@@ -137,7 +137,7 @@ extension NodeReading {
         )
         text.add(
             "shardkv_emptied_shards",
-            "Shards that began empty under this process, because all their nodes had lost the records.",
+            "Shards that may have lost acknowledged writes, until shardkv recover --acknowledge.",
             Double(replication.emptiedShards)
         )
         text.add(

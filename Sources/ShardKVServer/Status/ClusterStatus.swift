@@ -95,7 +95,7 @@ package struct ClusterStatus: Sendable {
     package var isReady: Bool { obstacles.isEmpty && problems.allSatisfy { $0.severity == .notice } }
 
     /// For each shard, the report with the newest view.
-    var newestViews: [Int: ShardStatus] {
+    package var newestViews: [Int: ShardStatus] {
         var views: [Int: ShardStatus] = [:]
         for shard in statuses.flatMap(\.shards) where shard.view > views[shard.shard]?.view ?? 0 {
             views[shard.shard] = shard

@@ -85,7 +85,7 @@ import Testing
         write(2, 2, to: replicas)
         #expect(try n3.position == mixed && (load(2, of: replicas).positions[1] == mixed) == (rule == nil))
 
-        n3.node.copy(1, joined: replicas.view, from: "n2")
+        n3.node.copy(1, joined: replicas.view, from: "n2", id: 1)
         for _ in 0..<4 { replicas.settle() }
         #expect(n3.position == mixed && n3.record([1])?.value == nil)
         let found = try load(2, of: replicas)
@@ -127,7 +127,7 @@ import Testing
         let copy = try #require(load(disk).copies[1])
         var values: [ShardValue] = []
         _ = copy.store.scan(from: .start, maxBytes: .max, budget: .max) { record in
-            values.append(ShardValue(record, now: WallTime(milliseconds: 1 << 42 - 7)))
+            values.append(ShardValue(record, now: MonotonicTime(milliseconds: 1 << 42 - 7)))
             return true
         }
         #expect(values == [ShardValue(key: [1], value: [1], ttlMillisecondsRemaining: 7, version: new)])

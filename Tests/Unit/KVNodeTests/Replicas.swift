@@ -1,5 +1,6 @@
 import KVCore
 import KVDiskLog
+import KVMembership
 import KVStorage
 import KVWire
 import SimulatedDisk
@@ -42,10 +43,7 @@ final class Replicas {
         for server in servers {
             server.handler.peers.insert(1)
             // The coordinator publishes once that it has no replicas, and then leaves them to the test.
-            server.node.replication.withLock { coordinator in
-                for shard in 1...shardCount { coordinator.publish(shard) }
-                coordinator.actions = []
-            }
+            server.node.replication.withLock { _ = $0.step(.leave, now: server.now, wall: server.world.wall) }
         }
         publish(Array(servers.prefix(members)))
         settle()

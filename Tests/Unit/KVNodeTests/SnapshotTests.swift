@@ -1,5 +1,7 @@
 import KVCore
 import KVHistory
+import KVSharding
+import KVStorage
 import KVWire
 import Synchronization
 import Testing

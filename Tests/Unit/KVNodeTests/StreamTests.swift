@@ -4,6 +4,7 @@ import KVWire
 import Synchronization
 import Testing
 
+@testable import KVMembership
 @testable import KVNode
 
 /// The primary orders, the replicas apply, and answers wait for the commit (S1 to S9).
@@ -147,9 +148,7 @@ import Testing
     }
 
     @Test func aReplicaWhoseStoresKeepFailingCountsAsSilent() {
-        func isStuck() -> Bool {
-            n1.node.replication.withLock { $0.peers.contains { $0.name == "n2" && $0.stuckUntil > .zero } }
-        }
+        func isStuck() -> Bool { n1.node.membership { $0.links.failsStores("n2") } }
         _ = n1.submit(replicas.set([1], [1]))
         for step in 1...40 {
             for store in n1.world.takeSent(to: ["n2"]) { store.complete(.failure(.connectionLost)) }
@@ -228,7 +227,7 @@ import Testing
         replicas.deliver(from: n1, to: [n3])
         replicas.publish([n2, n3], isReady: false)
         #expect(n2.submit(request).error?.reason == .notReady)
-        n2.node.gather(1, view: replicas.view, from: "n3", .tail)
+        n2.node.gather(1, view: replicas.view, from: "n3")
         replicas.settle([n2, n3])
         replicas.publish([n2, n3], isNew: false)
         let repeated = n2.submit(request)
@@ -254,7 +253,7 @@ import Testing
         let write = n1.submit(replicas.set([2], [2]))
         replicas.settle([n1, n2])
         #expect(write.isWaiting)
-        n3.node.copy(1, joined: replicas.view, from: "n2")
+        n3.node.copy(1, joined: replicas.view, from: "n2", id: 1)
         for _ in 0..<2 { replicas.settle() }
         #expect(write.response != nil && n3.node.withStream(1) { $0.hasAllPages && $0.isCaughtUp })
         #expect(n3.node.withStream(1) { $0.removableTombstones.isNone })

@@ -134,7 +134,7 @@ import Testing
         var policy = ClusterPolicy(nodeCount: 3, shardCount: 16, replicas: 2)
         (policy.isPlanned, policy.minMembers, policy.removed) = (false, 2, ["a \"b\"", "c"])
         (policy.replaceAfterMilliseconds, policy.pausedUntilMilliseconds) = (7, 8)
-        #expect(ClusterPolicy(json: policy.json) == policy && ClusterPolicy(json: Array("{}".utf8)) == nil)
+        #expect((try? ClusterPolicy(json: policy.json)) == policy)
     }
 
     @Test(arguments: 0..<40 as Range<UInt64>)

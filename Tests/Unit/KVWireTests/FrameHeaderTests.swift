@@ -105,6 +105,7 @@ struct MethodTests {
             (.changeSettings, "kv.Kv.ChangeSettings"),
             (.introduce, "kv.Peer.Introduce"), (.heartbeat, "kv.Peer.Heartbeat"), (.store, "kv.Peer.Store"),
             (.gather, "kv.Peer.Gather"), (.passOn, "kv.Peer.PassOn"),
+            (.getPositions, "kv.Peer.GetPositions"),
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))

@@ -124,7 +124,7 @@ enum VectorMessages {
 
     private static func copy(_ fields: MessageFields) -> ShardCopy {
         ShardCopy(
-            part: ["DIGESTS": .digests, "CALLS": .calls, "KEPT": .kept][fields.text("part")] ?? .records,
+            part: ["DIGESTS": .digests, "CALLS": .calls][fields.text("part")] ?? .records,
             view: fields.number("view"),
             since: Version(rawValue: fields.number("since")),
             buckets: fields.bytes("buckets")

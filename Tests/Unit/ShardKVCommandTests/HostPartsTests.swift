@@ -2,6 +2,7 @@ import ArgumentParser
 import Foundation
 import KVCore
 import KVDiskLog
+import KVSharding
 import Testing
 
 @testable import ShardKVCommand

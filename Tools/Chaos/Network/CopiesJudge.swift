@@ -30,7 +30,9 @@ final class CopiesJudge: Sendable {
     func watch(_ registry: any Registry, _ recorder: Recorder) async {
         for await snapshot in registry.changes(since: 0) {
             for entry in snapshot.entries where entry.key.hasPrefix("shard/") {
-                guard let shard = Int(entry.key.dropFirst(6)), let view = ShardView(json: entry.value) else { continue }
+                guard let shard = Int(entry.key.dropFirst(6)), let view = try? ShardView(json: entry.value) else {
+                    continue
+                }
                 let members = view.members.map(\.node)
                 recorder.note("shard \(shard): members \(members), joining \(view.joining.map(\.node))")
                 state.withLock { take(members, of: shard, &$0) }

@@ -176,7 +176,7 @@ def other_frames():
     method = "kv.Kv.GetShardContents"
     yield request("contents: all at once", method, {"shard": 1})
     yield request("contents: a page", method, {"shard": 1048576, "page_token": "00ff61", "max_page_bytes": 2**32 - 1})
-    copy = {"part": "KEPT", "view": "7", "since": VERSION, "buckets": "00ff"}
+    copy = {"part": "CALLS", "view": "7", "since": VERSION, "buckets": "00ff"}
     yield request("contents: for a server", method, {"shard": 1, "copy": copy})
     values = [
         {"key": "61", "value": b"red".hex(), "ttl_ms_remaining": "1", "version": VERSION},

@@ -137,6 +137,44 @@ class GatherResponse(_message.Message):
     now_ms: int
     def __init__(self, entries: _Optional[bytes] = ..., now_ms: _Optional[int] = ...) -> None: ...
 
+class GetPositionsRequest(_message.Message):
+    __slots__ = ["shards"]
+    class Shard(_message.Message):
+        __slots__ = ["entry", "shard", "view"]
+        ENTRY_FIELD_NUMBER: _ClassVar[int]
+        SHARD_FIELD_NUMBER: _ClassVar[int]
+        VIEW_FIELD_NUMBER: _ClassVar[int]
+        entry: RegistryEntry
+        shard: int
+        view: int
+        def __init__(self, shard: _Optional[int] = ..., view: _Optional[int] = ..., entry: _Optional[_Union[RegistryEntry, _Mapping]] = ...) -> None: ...
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    shards: _containers.RepeatedCompositeFieldContainer[GetPositionsRequest.Shard]
+    def __init__(self, shards: _Optional[_Iterable[_Union[GetPositionsRequest.Shard, _Mapping]]] = ...) -> None: ...
+
+class GetPositionsResponse(_message.Message):
+    __slots__ = ["incarnation", "intact_since", "positions"]
+    class Position(_message.Message):
+        __slots__ = ["has_witnessed_sets", "mixed", "newest_version", "shard", "version"]
+        HAS_WITNESSED_SETS_FIELD_NUMBER: _ClassVar[int]
+        MIXED_FIELD_NUMBER: _ClassVar[int]
+        NEWEST_VERSION_FIELD_NUMBER: _ClassVar[int]
+        SHARD_FIELD_NUMBER: _ClassVar[int]
+        VERSION_FIELD_NUMBER: _ClassVar[int]
+        has_witnessed_sets: bool
+        mixed: bool
+        newest_version: int
+        shard: int
+        version: int
+        def __init__(self, shard: _Optional[int] = ..., version: _Optional[int] = ..., mixed: bool = ..., newest_version: _Optional[int] = ..., has_witnessed_sets: bool = ...) -> None: ...
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    INTACT_SINCE_FIELD_NUMBER: _ClassVar[int]
+    POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    incarnation: int
+    intact_since: int
+    positions: _containers.RepeatedCompositeFieldContainer[GetPositionsResponse.Position]
+    def __init__(self, incarnation: _Optional[int] = ..., intact_since: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[GetPositionsResponse.Position, _Mapping]]] = ...) -> None: ...
+
 class GetRequest(_message.Message):
     __slots__ = ["key", "metadata_only", "stale_allowed", "view", "with_metadata"]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -475,14 +513,16 @@ class RaiseVersionsResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class RecoverRequest(_message.Message):
-    __slots__ = ["confirmed", "shard", "without"]
+    __slots__ = ["acknowledged_view", "confirmed", "shard", "without"]
+    ACKNOWLEDGED_VIEW_FIELD_NUMBER: _ClassVar[int]
     CONFIRMED_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_FIELD_NUMBER: _ClassVar[int]
+    acknowledged_view: int
     confirmed: bool
     shard: int
     without: str
-    def __init__(self, shard: _Optional[int] = ..., without: _Optional[str] = ..., confirmed: bool = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., without: _Optional[str] = ..., confirmed: bool = ..., acknowledged_view: _Optional[int] = ...) -> None: ...
 
 class RecoverResponse(_message.Message):
     __slots__ = ["applies", "message"]
@@ -600,12 +640,10 @@ class ShardCopy(_message.Message):
     BUCKETS_FIELD_NUMBER: _ClassVar[int]
     CALLS: ShardCopy.Part
     DIGESTS: ShardCopy.Part
-    KEPT: ShardCopy.Part
     PART_FIELD_NUMBER: _ClassVar[int]
     RECORDS: ShardCopy.Part
     SINCE_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
-    WITNESSED: ShardCopy.Part
     buckets: bytes
     part: ShardCopy.Part
     since: int

@@ -1,0 +1,39 @@
+/// A node as it registered at its start: the registry's key `node/NAME`. The entry's revision is its incarnation.
+package struct NodeRegistration: Sendable, Hashable {
+    package var address: NodeAddress
+    package var process: UInt64
+    /// Nil = it names none.
+    package var zone: String?
+    /// The id of its data directory, which is the number of the first process that used it. Nil = the node keeps its
+    /// records in memory only.
+    package var disk: UInt64?
+    package var unknownFields = UnknownFields()
+
+    /// The process has started without any records.
+    package var hasStartedEmpty: Bool { disk == nil || disk == process }
+
+    package init(address: NodeAddress, process: UInt64, zone: String? = nil, disk: UInt64? = nil) {
+        self.address = address
+        self.zone = zone
+        self.process = process
+        self.disk = disk
+    }
+}
+
+extension NodeRegistration: RegistryValue {
+    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+        address = NodeAddress(host: try fields.take("address"), port: try fields.take("port"))
+        process = try fields.take("process")
+        zone = try fields.takeIfPresent("zone")
+        disk = try fields.takeIfPresent("disk")
+        guard address.port <= 65_535 else { throw RegistryValueError("\"port\" is above 65535") }
+    }
+
+    package func write(to fields: inout RegistryWriter) {
+        fields.put("address", address.host)
+        fields.put("port", address.port)
+        fields.put("process", process)
+        fields.put("zone", zone)
+        fields.put("disk", disk)
+    }
+}
