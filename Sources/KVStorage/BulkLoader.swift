@@ -39,6 +39,8 @@ package struct BulkLoader: ~Copyable {
     private static let binBytes = 192 << 10 + 320
     private static let allBinsBytes = Pages.roundedUp(binCount * binBytes)
     private static let checkIntervalBytes = 1 << 20
+    /// A pass empties only the slabs that are sparser than the average, so it takes several.
+    private static let maxCompactions = 4
     /// Copying a larger record costs more than its cache misses.
     private static let maxRecordBytes = 512
     /// The number of records whose cache misses overlap.
@@ -113,10 +115,18 @@ package struct BulkLoader: ~Copyable {
         stores[index] = store
     }
 
-    /// Merges the records that still wait, and shrinks tables that expected more.
+    /// Merges the records that still wait, and gives back the memory of records that are gone or never came.
     package mutating func finish() {
         emptyAll()
         for store in stores { store.forEachStripe { $0.shrinkAll() } }
+        for _ in 0..<Self.maxCompactions {
+            pool.planCompaction()
+            guard pool.allocator.isCompacting else { break }
+            for store in stores {
+                _ = store.sweep(now: 0, tombstoneRetentionMilliseconds: 0, removable: .none, budget: .max) { _ in false
+                }
+            }
+        }
     }
 
     private mutating func checkLimit() {

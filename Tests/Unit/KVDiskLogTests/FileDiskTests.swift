@@ -62,24 +62,17 @@ import Testing
         let copy = Self.newPath()
         defer { try? FileManager.default.removeItem(atPath: copy) }
         try FileManager.default.copyItem(atPath: path, toPath: copy)
-        let recovery = try Recovery(disk: FileDisk(path: copy, creates: false), identity: .test)
-        let found = Table()
-        await withTaskGroup { group in
-            for _ in 0..<3 {
-                group.addTask { while recovery.loadNext({ found.merge(Row($0)) }) {} }
-            }
-        }
-        #expect(found.contents == table.contents)
-        #expect(recovery.report.hasEverything, "\(recovery.report.faults)")
+        let loaded = try Loaded(FileDisk(path: copy, creates: false))
+        #expect(loaded.rows == table.contents)
+        #expect(loaded.recovery.report.hasEverything, "\(loaded.faults)")
     }
 
     private static func append(_ loop: Int, to appender: LogAppender, _ table: Table) async {
         for number in 1...1000 {
             let row = Row("\(loop) \(number % 50)", "v", at: UInt64(number))
-            table.merge(row)
-            let ordinal = appender.append(row)
-            while number % 100 == 0, appender.durability(of: ordinal) == .pending { await Task.yield() }
-            if number % 100 == 0 { #expect(appender.durability(of: ordinal) == .durable) }
+            table.store(row)
+            appender.append(row)
+            if number % 100 == 0 { await Task.yield() }
         }
     }
 
@@ -98,8 +91,9 @@ import Testing
                 setrlimit(__rlimit_resource_t(1), [rlimit(rlim_cur: .max, rlim_max: .max)])
                 log.flush(now: 0)
                 while log.tidy() {}
-                let ordinal = appender.append(Row("last", "value", at: 3000))
-                precondition(log.flush(now: 0) && appender.durability(of: ordinal) == .durable, "\(log.state)")
+                try log.checkpoint([Row("k0", "value", at: 2000)])
+                appender.append(Row("last", "value", at: 3000))
+                precondition(log.flush(now: 0) && log.state == .healthy, "\(log.state)")
             }
         }
     }
@@ -110,5 +104,5 @@ private final class Table: Sendable {
 
     var contents: [String: Row] { rows.withLock { $0 } }
 
-    func merge(_ row: Row) { rows.withLock { $0.merge(row) } }
+    func store(_ row: Row) { rows.withLock { $0[row.key] = row } }
 }

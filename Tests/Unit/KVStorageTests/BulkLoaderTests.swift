@@ -81,6 +81,28 @@ import Testing
         #expect(!isOverLimit && statistics.liveCount == 800 && statistics.tombstoneCount == 0)
     }
 
+    @Test func deletedValuesLeaveNoSparseSlabs() {
+        func memory(writing numbers: [Int], deleting deleted: [Int]) -> Int {
+            let pool = MemoryPool(hashSeed: 1)
+            var loader = BulkLoader(stores: [ShardStore(pool: pool, stripeCount: 1)], pool: pool)
+            [UInt8](repeating: 1, count: 1000).withUnsafeBytes { value in
+                for (numbers, kind) in [(numbers, RecordKind.live), (deleted, .deleted)] {
+                    for number in numbers {
+                        withUnsafeBytes(of: number) {
+                            loader.add(to: 0, key: $0, value: value, version: .none, expiresAt: 0, kind: kind)
+                        }
+                    }
+                }
+            }
+            loader.finish()
+            let stores = loader.stores
+            return withExtendedLifetime(stores) { pool.allocatedBytes }
+        }
+        let all = Array(0..<20_000)
+        let sparse = memory(writing: all, deleting: all.filter { $0 % 2 == 1 })
+        #expect(sparse < memory(writing: all.filter { $0 % 2 == 0 }, deleting: []) * 11 / 10)
+    }
+
     @Test func aTableThatExpectsItsRecordsDoesNotGrow() {
         let store = ShardStore(pool: MemoryPool(hashSeed: 1), stripeCount: 1)
         let shape = { (0..<64).map { store.stripe(0).reference($0 << 58) }.map { [$0.depth, $0.sizeCode] } }
