@@ -83,7 +83,7 @@ package struct PlannerModel {
             let replicas = members.map {
                 ShardView.Replica(node: $0, incarnation: planner.registrations[$0]!.incarnation, process: 1, joined: 2)
             }
-            planner.views[shard - 1] = ShardView(number: 2, members: replicas, began: 2)
+            planner.views[shard - 1] = ShardView(number: 2, members: replicas)
         }
     }
 
