@@ -120,7 +120,8 @@ package final class Node: Sendable {
             ablations: ablations,
             seed: Self.randomNumber(0, of: process),
             routing: cluster.routing,
-            cluster: self.settings
+            cluster: self.settings,
+            observer: environment.streamObserver
         )
         streams.clockOffset.set(wall: environment.wall, at: startedAt)
         table = ShardTable(shardCount: cluster.shardCount, settings: streams)

@@ -15,6 +15,8 @@ package protocol NodeEnvironment: Sendable {
     var workNanoseconds: UInt64 { get }
     /// The wall clock, in milliseconds since 1970.
     var wall: WallTime { get }
+    /// Only the simulation has one.
+    var streamObserver: (any StreamObserver)? { get }
 
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void)
 
@@ -44,6 +46,7 @@ package protocol NodeEnvironment: Sendable {
 }
 
 extension NodeEnvironment {
+    package var streamObserver: (any StreamObserver)? { nil }
     package var stopwatch: StopwatchTime { StopwatchTime(nanoseconds: now.milliseconds * 1_000_000) }
     package var workNanoseconds: UInt64 { now.milliseconds * 1_000_000 }
 

@@ -6,6 +6,7 @@ struct Totals {
     private var milliseconds: UInt64 = 0
     private var counts: [String: Int] = [:]
     private var faults: [String: Int] = [:]
+    private var recoveries: [String: Int] = [:]
     private var bad = 0
     private var gaps: [String: UInt64] = [:]
     private(set) var story: [String] = []
@@ -19,6 +20,7 @@ struct Totals {
         counts["losses", default: 0] += report.losses
         counts["views", default: 0] += report.views
         for (kind, count) in report.faults { faults[kind, default: 0] += count }
+        recoveries.merge(report.recoveries, uniquingKeysWith: +)
         gaps["no Get", default: 0] = max(gaps["no Get"] ?? 0, report.readGap)
         gaps["no Set", default: 0] = max(gaps["no Set"] ?? 0, report.writeGap)
         gaps["until all replicas served", default: 0] = max(
@@ -31,7 +33,7 @@ struct Totals {
 
     var line: String {
         "\(histories) histories of \(milliseconds / 1000) s in all; \(Self.list(counts)); faults: \(Self.list(faults)); "
-            + "longest, in ms: \(Self.list(gaps)); violations: \(bad)"
+            + "recoveries: \(Self.list(recoveries)); longest, in ms: \(Self.list(gaps)); violations: \(bad)"
     }
 
     var columns: [(column: String, cell: String)] {

@@ -18,7 +18,7 @@ struct ByteFIFO: ~Copyable {
 
     /// The pointer holds until the next `append` or `trim`.
     func address(of position: Int) -> UnsafeMutableRawPointer {
-        assert(position >= start && position < end, "a position of the queue")
+        precondition(position >= start && position < end, "a position of the queue")
         return memory.unsafelyUnwrapped + offset + (position - start)
     }
 
@@ -31,7 +31,7 @@ struct ByteFIFO: ~Copyable {
     }
 
     mutating func removeFirst(_ removed: Int) {
-        assert(removed <= count, "no more than the queue has")
+        precondition(removed <= count, "no more than the queue has")
         count -= removed
         start += removed
         offset = count == 0 ? 0 : offset + removed

@@ -64,6 +64,7 @@ extension ShardStream {
             start.storeBytes(of: header, as: StreamEntry.Header.self)
             record.write(to: start + StreamEntry.headerBytes)
         }
+        if settings.isObserved { show(header, [record], now: context.now) }
         let empty = UnsafeRawBufferPointer(start: nil, count: 0)
         note(header, result: empty)
         replicate()
@@ -182,6 +183,7 @@ extension ShardStream {
         housekeeping.calls = nil
         // Without its table the shard cannot tell which calls have taken effect: it refuses all that may be under way.
         let hasLostCalls = publication.isAfterLoss && last.count == 0 && keeps(.lossFloor)
+        showCopy(stream: publication.streamStart, now: context.now)
         replayWitnessed(context)
         let floor = hasLostCalls ? settings.wall(at: context.now) + CallTimes.afterLoss : .zero
         append(flags: .opening, floor: floor.milliseconds, context)
@@ -225,7 +227,7 @@ extension ShardStream {
 
     @inline(__always)
     private func nextHeader(call: CallID, flags: StreamEntry.Flags) -> StreamEntry.Header {
-        assert(role.isPrimary && last.view <= view, "only the primary gives versions, and they grow")
+        precondition(role.isPrimary && last.view <= view, "only the primary gives versions, and they grow")
         return StreamEntry.Header(
             bytes: UInt32(StreamEntry.headerBytes),
             flags: flags,

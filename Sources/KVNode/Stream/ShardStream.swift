@@ -31,6 +31,9 @@ final class StreamSettings: Sendable {
     /// Follows the wall clock at each tick.
     let clockOffset = ClockOffset()
     let interests: Interests
+    let observer: (any StreamObserver)?
+    /// Whether there is an observer, in a form that costs a write only one comparison.
+    let isObserved: Bool
 
     init(
         pool: MemoryPool,
@@ -38,8 +41,10 @@ final class StreamSettings: Sendable {
         ablations: Ablations,
         seed: UInt64,
         routing: KeyRouting,
-        cluster: NodeSettings
+        cluster: NodeSettings,
+        observer: (any StreamObserver)? = nil
     ) {
+        (self.observer, isObserved) = (observer, observer != nil)
         self.pool = pool
         interests = Interests(pool: pool)
         self.log = log
@@ -317,6 +322,7 @@ struct ShardStream: ~Copyable {
             let place = offset + MemoryLayout<StreamEntry.RecordHeader>.offset(of: \.deadline)!
             copy.storeBytes(of: shift.convert(record.deadline), toByteOffset: place, as: UInt64.self)
         }
+        if settings.isObserved, role.isPrimary { show(entry, now: context.now) }
         note(header, result: entry.result)
     }
 
@@ -341,7 +347,7 @@ struct ShardStream: ~Copyable {
 
     mutating func raiseCommit(to version: Version) {
         guard version > commit else { return }
-        assert(version <= last, "a replica has all that is committed")
+        precondition(version <= last, "a replica has all that is committed")
         commit = version
         if hasEnoughMembers { acknowledged = version }
         gate.pointee.commit.store(version.rawValue, ordering: .releasing)

@@ -41,7 +41,7 @@ package struct CallHistory: Sendable {
     package struct Doubt: Sendable {
         package var text: String
         package var span: Span
-        /// Only older records would explain it, and a shard that begins empty would not.
+        /// Only a mixed copy would explain it, and a prefix of the stream would not.
         package var needsOlderRecords: Bool
 
         package init(_ text: String, _ span: Span, needsOlderRecords: Bool = false) {
@@ -54,6 +54,8 @@ package struct CallHistory: Sendable {
     package var increments: [Increment] = []
     package var turns: [Turn] = []
     package var doubts: [Doubt] = []
+    /// For losses that name the keys which they have changed.
+    package var counterKey: [UInt8] = []
 
     package init() {}
 
@@ -61,9 +63,10 @@ package struct CallHistory: Sendable {
     package func violations(losses: [Loss]) -> [String] {
         let harmful = losses.filter { $0.remains != .all || $0.repeatsCalls }
         let unexplained = doubts.filter { doubt in
-            !harmful.contains { $0.overlaps(doubt.span) && ($0.remains == .older || !doubt.needsOlderRecords) }
+            !harmful.contains { $0.overlaps(doubt.span) && ($0.remains.mayBeMixed || !doubt.needsOlderRecords) }
         }
-        return [counterViolation(harmful), lockViolation(losses), unexplained.first?.text].compactMap(\.self)
+        let ofCounter = losses.filter { $0.remains.concerns(counterKey) || $0.repeatsCalls }
+        return [counterViolation(ofCounter), lockViolation(losses), unexplained.first?.text].compactMap(\.self)
     }
 
     /// The counter is the sum of the increments that were done, and of some of those in doubt.

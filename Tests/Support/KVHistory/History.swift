@@ -14,6 +14,8 @@ package struct History: Sendable {
         /// For rounding. A lock's owner counts its time from the begin of its call.
         package var earlyMilliseconds: UInt64
         package var lateMilliseconds: UInt64
+        /// How much later still single values may end, because a fault held up their copies.
+        package var lateValues: [[UInt8]: UInt64] = [:]
 
         package init(drift: Double = 0.04, earlyMilliseconds: UInt64 = 5, lateMilliseconds: UInt64 = 100) {
             self.drift = drift
@@ -31,12 +33,17 @@ package struct History: Sendable {
             let shard = shard(of: key)
             let losses = losses.filter { $0.shard == shard }.sorted { $0.span.begin < $1.span.begin }
             let operations = losses.reduce(operations) { $1.allowingRepeats($0) }
+            let rolledBack = losses.sorted { $0.span.end > $1.span.end }
+                .reduce(operations) { $1.addingRollback(of: key, to: $0) }
             var checker = KeyChecker(
-                losses.reduce(operations) { $1.allowingOlderRecords($0) },
-                losses: losses.filter { $0.remains != .all }.map(\.span),
+                losses.reduce(rolledBack) { $1.allowingOlderRecords($0) },
+                losses: losses.filter { $0.remains == .nothing || $0.remains == .older }.map(\.span),
                 expiryTolerance
             )
-            let versions = VersionChecker(operations, setbacks: losses.filter { $0.remains == .older }.map(\.span))
+            let versions = VersionChecker(
+                operations.filter { operation in !losses.contains { $0.explains(operation) } },
+                setbacks: losses.filter { $0.remains == .older }.map(\.span)
+            )
             return checker.violation() ?? versions.violation()
         }
     }

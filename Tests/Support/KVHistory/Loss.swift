@@ -3,10 +3,20 @@ package struct Loss: Sendable, Hashable {
     /// The records with which the shard goes on.
     package enum Remains: Sendable, Hashable {
         case nothing
-        /// Each key has one of its earlier values, or none.
+        /// Each key has one of its earlier values, or none. This is for observers that cannot see the stream.
         case older
-        /// The disks had all durable writes.
+        /// At the end of the span these keys have these values, or none. No write of another key is undone.
+        case exactly([[UInt8]: [UInt8]?], isMixed: Bool)
+        /// No write is undone.
         case all
+
+        /// Whether the shard may have a part of a transaction.
+        var mayBeMixed: Bool { if case .exactly(_, let isMixed) = self { isMixed } else { self == .older } }
+
+        /// Whether the key may have lost a write.
+        func concerns(_ key: [UInt8]) -> Bool {
+            if case .exactly(let values, _) = self { values[key] != nil } else { self != .all }
+        }
     }
 
     package var shard: Int
@@ -51,6 +61,47 @@ package struct Loss: Sendable, Hashable {
         }
     }
 
+    /// The value that the loss has given a key. Nil = it is not known, or the loss has left the key alone.
+    private func value(of key: [UInt8]) -> [UInt8]?? {
+        if case .exactly(let values, _) = remains { values[key] } else { nil }
+    }
+
+    /// Makes the recovery a write of the key, if it has changed the key. No two writes have the same value, so that
+    /// value gets a new name from then on. For several losses, begin with the last.
+    func addingRollback(of key: [UInt8], to operations: [Operation]) -> [Operation] {
+        guard let remaining = value(of: key) else { return operations }
+        let moment = Span(span.end, span.end)
+        var write = Operation(client: "recovery", key: key, action: .write(nil, .none), span: moment)
+        guard let value = remaining else { return operations + [write] }
+        let renamed = value + Array(" since \(span.end)".utf8)
+        var result = operations.compactMap { operation -> Operation? in
+            if operation.span.precedes(moment) { return operation }
+            // An operation that was under way may have met the value before the recovery or after it.
+            let isLater = moment.precedes(operation.span)
+            var operation = operation
+            if operation.action == .read(value) {
+                guard isLater else { return nil }
+                operation.action = .read(renamed)
+            } else if case .write(let new, .value(value)) = operation.action {
+                operation.action = .write(new, isLater ? .value(renamed) : .none)
+            }
+            return operation
+        }
+        if operations.contains(where: { $0.isWrite && $0.value == value && $0.ttlMilliseconds > 0 }) {
+            // The value may have expired by now.
+            result.append(write)
+            (write.outcome, write.ttlMilliseconds) = (.unknown, 1)
+        }
+        write.action = .write(renamed, .none)
+        return result + [write]
+    }
+
+    /// Whether an operation may have read the value to which the recovery has set its key back.
+    func explains(_ operation: Operation) -> Bool {
+        guard case .read(let value?) = operation.action, operation.span.end >= span.end else { return false }
+        return self.value(of: operation.key) == .some(value)
+    }
+
     /// Lets each earlier write of one key come back under another value, if `older` records remain.
     func allowingOlderRecords(_ operations: [Operation]) -> [Operation] {
         guard remains == .older else { return operations }
@@ -58,15 +109,14 @@ package struct Loss: Sendable, Hashable {
         var repeated: Set<[UInt8]> = []
         var separated: [Operation] = []
         for var operation in operations {
-            // A condition may have held at a dropped primary, and failed at the next one.
-            guard case .write(let value?, let condition) = operation.action,
-                operation.outcome != .failed || condition != .none, !loss.precedes(operation.span)
+            guard case .write(let value?, _) = operation.action, operation.outcome != .failed,
+                !loss.precedes(operation.span)
             else {
                 separated.append(operation)
                 continue
             }
             repeated.insert(value)
-            if !operation.span.precedes(loss), operation.outcome == .done { operation.outcome = .unknown }
+            if !operation.span.precedes(loss) { operation.outcome = .unknown }
             separated.append(operation)
             operation.outcome = .unknown
             // It may have expired since the first time.

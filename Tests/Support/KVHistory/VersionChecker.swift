@@ -12,7 +12,7 @@ struct VersionChecker {
     func violation() -> Violation? {
         var ofValue: [[UInt8]: Operation] = [:]
         var ofVersion: [UInt64: Operation] = [:]
-        let revived = readsOfUncommittedEntries().union(readsOfKeptSets())
+        let revived = Set(readsOfReplayedSets())
         let revivedValues = Set(revived.compactMap { $0.value })
         for operation in operations where operation.version != 0 {
             let isRevived = revived.contains(operation)
@@ -46,24 +46,8 @@ struct VersionChecker {
         return firstDecrease(in: versioned)
     }
 
-    /// A dropped primary may have executed a call that its successor executed too. If the shard goes on with the
-    /// dropped one's copy, the entry that was never committed takes the place of the one that was (R10).
-    private func readsOfUncommittedEntries() -> Set<Operation> {
-        guard !setbacks.isEmpty else { return [] }
-        let sightings: [[UInt8]: [Operation]] = Dictionary(grouping: operations, by: { $0.value! })
-        var reads: Set<Operation> = []
-        for read in operations where !read.isWrite && read.version != 0 {
-            let view: UInt64 = read.version >> 32
-            for lost in sightings[read.value!] ?? [] where (lost.version >> 32) > view {
-                let isSetBack = setbacks.contains { lost.span.end <= $0.end && $0.end < read.span.end }
-                if isSetBack { reads.insert(read) }
-            }
-        }
-        return reads
-    }
-
-    /// A recovery stores the Sets of a dropped witness under a new version. Their first effect is lost (S13).
-    private func readsOfKeptSets() -> [Operation] {
+    /// A recovery executes the Sets of a witness under a new version. Their first effect is lost (S12).
+    private func readsOfReplayedSets() -> [Operation] {
         operations.filter { $0.isWrite && $0.call?.isReplicated == true }.flatMap { write -> [Operation] in
             guard let setback = setbacks.first(where: { !$0.precedes(write.span) }) else { return [] }
             return operations.filter { !$0.isWrite && $0.value == write.value && !$0.span.precedes(setback) }
@@ -80,8 +64,6 @@ struct VersionChecker {
                 ended.removeFirst()
             }
             guard let newest, newest.version > operation.version else { continue }
-            // Only reads tell the version of a write in doubt, and those are judged themselves.
-            if operation.outcome == .unknown, setbacks.contains(where: { !$0.precedes(operation.span) }) { continue }
             let isSetBack = setbacks.contains { !$0.precedes(newest.span) && !operation.span.precedes($0) }
             if operation.isWrite || !isSetBack { return shrinks(from: newest, to: operation) }
         }

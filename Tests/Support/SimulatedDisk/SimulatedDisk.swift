@@ -26,6 +26,7 @@ package final class SimulatedDisk: Disk {
         /// So many more calls, then the power is cut.
         var callsUntilCut = Int.max
         var callCount = 0
+        var writtenBytes = 0
     }
 
     private let state: Mutex<State>
@@ -43,6 +44,9 @@ package final class SimulatedDisk: Disk {
 
     /// How many calls there were.
     package var callCount: Int { state.withLock { $0.callCount } }
+
+    /// How many bytes were written so far.
+    package var writtenBytes: Int { state.withLock { $0.writtenBytes } }
 
     /// What the files take, in bytes.
     package var usedBytes: Int { state.withLock { $0.usedBytes } }

@@ -32,6 +32,7 @@ final class SimulatedFile: DiskFile {
             }
             try state.makeRoom(position + bytes.count, for: inode, name)
             state.inodes[inode]!.write(bytes, at: position)
+            state.writtenBytes += bytes.count
         }
     }
 

@@ -28,9 +28,24 @@ final class Faults {
             (rates.refusal, refuse), (rates.slow, slow), (rates.map, changeMap), (rates.clock, setClock),
             (rates.registry, troubleRegistry), (rates.recovery, giveUp), (rates.stranger, intrude),
             (rates.power, cutPower), (rates.disk, troubleDisk), (rates.twin, startTwice), (rates.restore, restore),
+            (rates.killOfAll, killAll), (rates.stopsInTurn, stopInTurn), (rates.level, changeLevel),
         ] {
             if let pause { plan(pause, act) }
         }
+    }
+
+    /// All machines lose their power, and start again. One node stays away until the standstill is over.
+    func begin(_ outage: Scenario.Outage) {
+        let absent = scenario.nodes.randomElement(using: &random)!
+        let others = scenario.nodes.filter { $0 != absent }
+        happened("outage")
+        cluster.log("outage: \(absent) \(outage)")
+        cluster.cutPower(outage == .runsCutOff ? others : scenario.nodes)
+        for name in outage == .restartsCutOff ? scenario.nodes : others { cluster.start(name) }
+        guard outage != .staysDown else { return restartLater(absent) }
+        let links = others.flatMap { [Link(absent, $0), Link($0, absent)] }
+        for link in links { cluster.cut(link, holds: false) }
+        later(duration()) { [self] in for link in links { cluster.mend(link) } }
     }
 
     /// What is broken now stays so for this long, and nothing else breaks.
@@ -100,19 +115,44 @@ final class Faults {
         }
     }
 
-    /// SIGTERM: the node hands over what others can take, and ends.
+    private func killAll() {
+        happened("kill of all")
+        for name in scenario.nodes { cluster.crash(name) }
+        for name in scenario.nodes { restartLater(name) }
+    }
+
     private func stop() {
-        guard let name = anyNode(where: { !$0.isHung }), let process = cluster.processes[name] else { return }
+        guard let name = anyNode(where: { !$0.isHung }) else { return }
         happened("stop")
+        terminate(name) { self.restartLater(name) }
+    }
+
+    /// Each node starts again before the next one is stopped, or all start when the last one has exited.
+    private func stopInTurn() {
+        let (names, isRolling) = (scenario.nodes.shuffled(using: &random), random.chance(0.4))
+        happened("stops in turn")
+        func next(_ index: Int) {
+            guard index < names.count else { return names.forEach(restartLater) }
+            terminate(names[index]) { [self] in
+                if isRolling, cluster.processes[names[index]] == nil { cluster.start(names[index]) }
+                later(UInt64(random.number(0...(isRolling ? 500 : 100)))) { next(index + 1) }
+            }
+        }
+        next(0)
+    }
+
+    /// SIGTERM: the node hands over what others can take, and exits. Once all is mended, it starts again at once.
+    private func terminate(_ name: String, then next: @escaping () -> Void) {
+        guard let process = cluster.processes[name], !process.isHung else { return next() }
         cluster.log("\(name) is to end")
         process.isEnding = true
         process.node.beginDraining()
         let end = cluster.now + 20 * scenario.leaseMilliseconds
         func poll() {
-            guard cluster.processes[name] === process else { return }
+            guard cluster.processes[name] === process else { return isStopped ? () : next() }
             if process.node.isHandoverPending && cluster.now < end { return cluster.after(20, poll) }
-            cluster.crash(name)
-            if isStopped { cluster.start(name) } else { restartLater(name) }
+            cluster.exit(name)
+            if isStopped { cluster.start(name) } else { next() }
         }
         cluster.after(20, poll)
     }
@@ -222,13 +262,16 @@ final class Faults {
         happened("recovery")
         let shard = random.number(1...scenario.shardCount)
         let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
-        cluster.recoveries[shard, default: 0] += 1
-        cluster.onGivingUp(shard, node)
+        // It takes effect later, perhaps also without an answer.
+        cluster.judges?[shard].giveUp(node)
         cluster.send(request, from: name, to: name, timeoutMilliseconds: 1000) { [cluster] result in
-            // It takes effect later, perhaps also without an answer.
-            if let response = try? result.get(), !response.applies { cluster.recoveries[shard]! -= 1 }
             cluster.log("recover shard \(shard) without \(node): \(result)")
         }
+    }
+
+    private func changeLevel() {
+        happened("change of the level")
+        cluster.setDurability(cluster.durability != .durable ? .durable : random.chance(0.7) ? .logged : .memory)
     }
 
     /// On one machine, and with one disk, a lock prevents it.

@@ -62,8 +62,7 @@ package final class LibraryClient: StoreClient {
             }
         }
         if isDelete {
-            let request = DeleteRequest(key: request.key, condition: request.condition)
-            client.write(request, timeoutMilliseconds: timeoutMilliseconds, ended)
+            client.write(DeleteRequest(like: request), timeoutMilliseconds: timeoutMilliseconds, ended)
         } else {
             client.write(request, timeoutMilliseconds: timeoutMilliseconds, ended)
         }

@@ -9,6 +9,12 @@ package struct Scenario: Sendable {
     package struct Rates: Sendable {
         package var crash: ClosedRange<Int>?
         package var stop: ClosedRange<Int>?
+        /// All processes are killed at once. Their machines stay on.
+        package var killOfAll: ClosedRange<Int>?
+        /// All nodes are stopped cleanly, one after the other.
+        package var stopsInTurn: ClosedRange<Int>?
+        /// The operator raises or lowers the cluster's level of durability.
+        package var level: ClosedRange<Int>?
         package var hang: ClosedRange<Int>?
         package var suspension: ClosedRange<Int>?
         package var cut: ClosedRange<Int>?
@@ -43,6 +49,8 @@ package struct Scenario: Sendable {
         package var expiringShare: Double
         /// How long a call may take.
         package var callMilliseconds: Int
+        /// The share of the writes that name their own level of durability.
+        package var namedLevelShare = 0.0
     }
 
     /// A client that leaves everything to the servers.
@@ -53,13 +61,16 @@ package struct Scenario: Sendable {
         package var isRouted: Bool
     }
 
-    /// A time in which no fault begins and none ends, and few calls are made. It outlasts tombstones and call tables.
+    /// A time in which no fault begins and none ends, and few calls are made. Unless it follows an outage, it outlasts
+    /// tombstones and call tables.
     package struct Standstill: Sendable {
         /// When it begins, from the begin of the faults.
         package var startMilliseconds: UInt64
         package var milliseconds: UInt64
         /// Copies get no page from a moment before it until its end. Half of them then get their old pages.
         package var stallsCopies: Bool
+        /// What happens just before it.
+        package var outage: Outage?
     }
 
     package let seed: UInt64
@@ -83,6 +94,13 @@ package struct Scenario: Sendable {
     package var memoryLimits: [String: Int] = [:]
     /// The nodes keep their records on disks.
     package var hasDisks = false
+    /// Where there are disks, the cluster's level is `durable`, and not `logged`.
+    package var isDurable = true
+    /// The time between two flushes that no write has asked for. 0 = each tick flushes.
+    package var flushMilliseconds: UInt64 = 0
+    package var slowDisks: [String: SlowDisk] = [:]
+    /// How many event loops each node has.
+    package var loopCount = 1
     package var series: MapSeries
     /// The maps' minimum of members; nil = the default.
     package var minMembers: Int?
@@ -171,10 +189,11 @@ package struct Scenario: Sendable {
                 )
             }
         }
-        if random.chance(0.4) { addDisks(power: pause(0.7, 400...3000), trouble: pause(0.3, 400...3000)) }
+        if random.chance(0.6) { addDisks(power: pause(0.7, 400...3000), trouble: pause(0.3, 400...3000)) }
         rates.twin = pause(0.3, 500...3000)
         rates.restore = pause(0.15, 300...2000)
         if random.chance(0.5) { minMembers = 1 }
+        drawDurability()
         drawFaultsOfCopies()
         drawWork()
         if let count = Planning.nodeCount(seed: seed) { addPlanner(nodeCount: count) }
@@ -216,12 +235,13 @@ package struct Scenario: Sendable {
     package var lines: [String] {
         [
             "seed \(seed), \(milliseconds) ms, lease \(leaseMilliseconds) ms, \(nodes.count) nodes, \(shardCount) shards"
-                + (isLocal ? ", one machine" : "") + (hasDisks ? ", with disks" : "")
+                + (isLocal ? ", one machine" : "") + (hasDisks ? isDurable ? ", durable" : ", logged" : "")
                 + (minMembers.map { ", at least \($0) members" } ?? ""),
             "\(load)", "also \(work)\(hashTags ? ", with hash tags" : "")",
             "smallest clients \(smallestClients.sorted { $0.key < $1.key })",
             "replicating clients \(replicatingClients.sorted())", "\(rates)", "\(network)",
             (standstill.map { "\($0)" } ?? "no standstill") + (hasSmallPages ? ", small pages" : ""),
+            "\(loopCount) loops, a flush every \(flushMilliseconds) ms, slow \(slowDisks.sorted { $0.key < $1.key })",
             "clocks \(clocks.sorted { $0.key < $1.key })",
         ]
     }

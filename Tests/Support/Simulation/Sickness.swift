@@ -54,7 +54,7 @@ extension Scenario {
     package mutating func makeSick(_ sickness: Sickness) {
         self.sickness = sickness
         (rates, standstill, memoryLimits, minMembers) = (Rates(), nil, [:], nil)
-        (hasOperator, machineLossMilliseconds, unmountMilliseconds) = (false, nil, nil)
+        (hasOperator, machineLossMilliseconds, unmountMilliseconds, slowDisks) = (false, nil, nil, [:])
         network = Network.Conditions(delayMilliseconds: 0...3)
         // A lease is long compared with a tick, as on real machines.
         leaseMilliseconds = 500

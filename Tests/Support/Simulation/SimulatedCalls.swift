@@ -14,6 +14,7 @@ extension Scenario {
         var random = SeededRandom.stream(11, of: seed)
         hashTags = random.chance(0.5)
         if random.chance(0.35) { work = Work.allCases.filter { _ in random.chance(0.5) } }
+        if hasDisks, !work.contains(.transactions), random.chance(0.4) { work.append(.transactions) }
     }
 }
 
@@ -27,6 +28,7 @@ final class SimulatedCalls {
     }
 
     private static let longLife: Int64 = 100_000_000
+    private static let counterKey = Array("{n}counter".utf8)
 
     private let scenario: Scenario
     private let cluster: SimulatedCluster
@@ -48,6 +50,7 @@ final class SimulatedCalls {
         self.scenario = scenario
         self.cluster = cluster
         startedAt = cluster.awake
+        history.counterKey = Self.counterKey
         random = SeededRandom.stream(12, of: scenario.seed)
         watchers = scenario.work.contains(.watch) ? [SimulatedWatcher(scenario, cluster)] : []
     }
@@ -57,7 +60,9 @@ final class SimulatedCalls {
         for work in scenario.work {
             switch work {
             case .counter: for _ in 1...2 { loop { self.increment(by: Int64(self.random.number(1...9)), $0) } }
-            case .transactions: loop(transfer)
+            case .transactions:
+                loop(transfer)
+                loop { self.random.chance(0.3) ? self.audit($0) : self.transfer($0) }
             case .oldValues: for _ in 1...2 { loop(swap) }
             case .sessions: loop(session)
             case .lock: for _ in 1...3 { loop { self.lock(ticket: 0, $0) } }
@@ -77,7 +82,7 @@ final class SimulatedCalls {
     /// - Returns: what is wrong.
     func finish(_ map: ShardMap) -> [String] {
         if scenario.work.contains(.counter) { increment(by: 0) {} }
-        if scenario.work.contains(.transactions) { transfer {} }
+        if scenario.work.contains(.transactions) { audit {} }
         stop()
         return history.violations(losses: cluster.losses) + watchers.flatMap { $0.finish(map) }
     }
@@ -111,7 +116,7 @@ final class SimulatedCalls {
 
     private func increment(by amount: Int64, _ done: @escaping () -> Void) {
         let limit = random.chance(0.3) ? counter + Int64(random.number(0...9)) : nil
-        write(IncrementRequest(key: Array("{n}counter".utf8), amount: amount, limit: limit)) { [self] end, span in
+        write(IncrementRequest(key: Self.counterKey, amount: amount, limit: limit)) { [self] end, span in
             defer { done() }
             var outcome = CallHistory.Increment.Outcome.unknown
             if case .failed = end { return }
@@ -125,29 +130,41 @@ final class SimulatedCalls {
         }
     }
 
-    /// Moves amounts between three accounts, whose sum stays 0.
+    /// Moves an amount between two of the accounts.
     private func transfer(_ done: @escaping () -> Void) {
-        let keys = accounts
+        let keys = accounts.shuffled(using: &random).prefix(2)
         let amount = Int64(random.number(1...1000))
-        let moves = zip(keys, [amount, 2 * amount, -3 * amount]).map {
+        let moves = zip(keys, [amount, -amount]).map {
             TransactRequest.Operation(request: .increment(IncrementRequest(key: $0, amount: $1)))
         }
         let request = TransactRequest(checks: [.init(key: keys[0], condition: .present)], then: moves, otherwise: moves)
-        write(request) { [self] end, span in
+        write(request) { [self] end, _ in
+            defer { done() }
+            guard case .done(let response) = end, response.results[0].wasFound == response.isConditionFailed else {
+                return
+            }
+            history.doubts.append(.init("a transaction's check and its first operation disagree", Span(0, 0)))
+        }
+    }
+
+    /// Reads all accounts in one transaction. Their sum is 0.
+    private func audit(_ done: @escaping () -> Void) {
+        let reads = accounts.map { TransactRequest.Operation(request: .get(GetRequest(key: $0))) }
+        write(TransactRequest(then: reads)) { [self] end, span in
             defer { done() }
             guard case .done(let response) = end else { return }
-            let (counters, found) = (response.results.map(\.counter), response.results.map(\.wasFound))
-            if counters.reduce(0, +) == 0, found == keys.map({ _ in !response.isConditionFailed }) { return }
-            let text = "a transaction is not whole: accounts \(counters), found \(found)"
+            let balances = response.results.map { Int64(String(decoding: $0.value, as: UTF8.self)) ?? 0 }
+            if balances.reduce(0, +) == 0 { return }
+            let text = "a transaction is not whole: the accounts are \(balances)"
             history.doubts.append(.init(text, Span(0, span.end), needsOlderRecords: true))
         }
     }
 
-    /// Three keys of one shard: by their tag, or by chance.
+    /// Eight keys of one shard: by their tag, or by chance.
     private lazy var accounts: [[UInt8]] = {
         let keys = (0...).lazy.map { Array("{bank}\($0)".utf8) }
         let shardCount = UInt32(scenario.hashTags ? 1 : scenario.shardCount)
-        return Array(keys.filter { $0.withUnsafeBytes(RoutingHash.fnv1) % shardCount == 0 }.prefix(3))
+        return Array(keys.filter { $0.withUnsafeBytes(RoutingHash.fnv1) % shardCount == 0 }.prefix(8))
     }()
 
     /// Sets and Deletes that return the old value, some with a condition on it, and Gets that touch.
@@ -303,6 +320,7 @@ final class SimulatedCalls {
             }
         }
         name(began: cluster.wall("caller"))
+        request.durability = scenario.drawLevel(&random)
         underWay += 1
         ask()
     }

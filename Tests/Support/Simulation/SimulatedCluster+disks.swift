@@ -1,7 +1,6 @@
 internal import KVHistory
 internal import KVDiskLog
 internal import KVNode
-internal import KVSharding
 internal import SimulatedDisk
 
 /// Machines with disks: processes that read theirs, and power cuts.
@@ -15,8 +14,15 @@ extension SimulatedCluster {
 
     /// What a server's own threads do for the disk.
     func writeToDisk(_ name: String, _ process: SimulatedProcess) {
-        guard flushesUnasked, !hungDisks.contains(name), let log = process.log else { return }
-        flush(process)
+        guard flushesUnasked, !hungDisks.contains(name), let log = process.log, now >= process.diskBusyUntil else {
+            return
+        }
+        let written = disk(name).writtenBytes
+        defer { occupyDisk(of: process, since: written) }
+        if now >= process.nextFlush || !hasSlowUpkeep {
+            process.nextFlush = now + flushMilliseconds
+            _ = process.node.flushLog()
+        }
         guard hasSlowUpkeep else {
             while log.tidy() {}
             while process.node.advanceCheckpoint() {}
@@ -29,23 +35,38 @@ extension SimulatedCluster {
         if random.chance(0.2) { _ = log.tidy() }
     }
 
-    func flush(_ process: SimulatedProcess) {
-        if hungDisks.contains(process.name) { return }
-        let begin = instant()
-        if process.node.flushLog() { process.flushedAt = begin }
+    /// A slow disk takes nothing more until it has had the time for what it was given.
+    private func occupyDisk(of process: SimulatedProcess, since written: Int) {
+        guard let rate = slowDisks[process.name]?.bytesPerSecond else { return }
+        process.diskBusyUntil = now + UInt64(max(0, disk(process.name).writtenBytes - written) * 1000 / rate)
     }
 
     /// A write waits for the disk, which takes its time.
     func flushSoon(_ name: String, _ number: UInt64) {
         guard let process = processes[name], process.number == number, !process.isFlushPlanned else { return }
         process.isFlushPlanned = true
-        after(UInt64.random(in: 1...12, using: &random)) { [self] in
+        after(max(now, process.diskBusyUntil) - now + UInt64.random(in: 1...12, using: &random)) { [self] in
             guard processes[name] === process else { return }
-            process.whenAwake {
+            process.whenAwake { [self] in
                 process.isFlushPlanned = false
-                self.flush(process)
+                if hungDisks.contains(name) { return }
+                let written = disk(name).writtenBytes
+                _ = process.node.flushLog()
+                occupyDisk(of: process, since: written)
             }
         }
+    }
+
+    /// The process closes its log, and exits.
+    package func exit(_ name: String) {
+        if let process = processes[name], let records = process.log, !process.isHung, !hungDisks.contains(name) {
+            process.node.noteCleanStop()
+            if (try? records.close()) != nil, records.state.reason == nil {
+                log("\(name) has closed its log")
+                closedLogs.insert(process.number)
+            }
+        }
+        crash(name)
     }
 
     /// The machines lose their power, in the middle of whatever their disks do.
@@ -63,23 +84,6 @@ extension SimulatedCluster {
             _ = try? disk.names()
             crash(name, isDark: true)
         }
-    }
-
-    /// What others have seen of a process's records since its disk last had everything may be gone with it.
-    func noteLoss(of process: SimulatedProcess) {
-        guard process.log != nil else { return }
-        doubtfulReads.append(Span(process.flushedAt, instant()))
-        lastFlushes[process.number] = process.flushedAt
-    }
-
-    /// A member may have answered reads for longer than the members whose disks a recovery merges. What it showed since
-    /// their last flush may be gone too.
-    func noteRecovery(from old: ShardView, to view: ShardView) {
-        let merged = old.members.filter { member in view.recovering.contains { $0.node == member.node } }
-        guard let flushedAt = merged.compactMap({ lastFlushes[$0.process] }).max(),
-            let endedAt = old.members.compactMap({ ends[$0.process] }).max()
-        else { return }
-        doubtfulReads.append(Span(flushedAt, endedAt))
     }
 
     /// Some of the disk's calls fail, or it is full.
@@ -104,5 +108,9 @@ extension SimulatedCluster {
         }
     }
 
-    package func mendDisks() { for name in disks.keys.sorted() { setDiskFaults(name, failures: 0, isFull: false) } }
+    package func mendDisks() {
+        for name in disks.keys.sorted() { setDiskFaults(name, failures: 0, isFull: false) }
+        slowDisks = [:]
+        for process in processes.values { process.diskBusyUntil = 0 }
+    }
 }

@@ -58,16 +58,25 @@ extension SimulatedCluster {
                     request,
                     connection: (asker?.number ?? 0) << 32 | connected.number,
                     from: asker?.node.cluster ?? foreignCluster(of: sender),
+                    loop: loop(for: asker),
                     isRouted: isRouted,
                     timeoutMilliseconds: timeoutMilliseconds
                 ) { [self] result in
                     guard isFirst else { return }
                     observe(request, result)
+                    if case .success(let response) = result, Self.writes.contains(Request.method) {
+                        judges?.note(response, to: request, by: connected)
+                    }
                     connected.end(call)
                     transmit(back) { finish(result) }
                 }
             }
         }
+    }
+
+    /// The event loop that reads a request. A server keeps its connection, and clients have many.
+    private func loop(for asker: SimulatedProcess?) -> Int {
+        loopCount == 1 ? 0 : asker.map { Int($0.number) % loopCount } ?? random.number(0...loopCount - 1)
     }
 
     /// The request and its timeout, with the limits that are set for a page of a copy.
@@ -99,7 +108,9 @@ extension SimulatedCluster {
     /// A page of a copy has arrived.
     func note(_ page: GetShardContentsResponse, after milliseconds: UInt64) {
         guard milliseconds > 10 + 2 * network.conditions.delayMilliseconds.upperBound else { return }
-        if page.values.contains(where: { $0.ttlMillisecondsRemaining > 0 }) { latePageMilliseconds += milliseconds }
+        for value in page.values where value.ttlMillisecondsRemaining > 0 {
+            lateValues[Contents.summary(of: value.value), default: 0] += milliseconds
+        }
     }
 
     private func transmit(_ packet: Network.Packet, mayRepeat: Bool = false, _ arrive: @escaping () -> Void) {

@@ -57,7 +57,7 @@ extension SimulatedCluster {
             || processes.allSatisfy { $0.key == name || admission.objection(of: hello(of: $0.value)) == nil }
     }
 
-    private func hello(of process: SimulatedProcess) -> Hello { process.handler.hello(connection: 0, now: process.now) }
+    func hello(of process: SimulatedProcess) -> Hello { process.handler.hello(connection: 0, now: process.now) }
 
     // MARK: Other clusters
 

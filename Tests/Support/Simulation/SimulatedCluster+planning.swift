@@ -1,4 +1,4 @@
-internal import KVNode
+internal import KVMembership
 internal import KVRegistry
 package import KVSharding
 
@@ -6,7 +6,7 @@ package import KVSharding
 extension SimulatedCluster {
     private func entry(_ key: String) -> RegistryEntry? { registry.table.entries(since: 0).first { $0.key == key } }
 
-    package var policy: ClusterPolicy? { entry(ClusterPolicy.key).flatMap { ClusterPolicy(json: $0.value) } }
+    package var policy: ClusterPolicy? { entry(ClusterPolicy.key).flatMap { try? ClusterPolicy(json: $0.value) } }
 
     /// As `shardkv policy` does it.
     package func setPolicy(_ policy: ClusterPolicy) {

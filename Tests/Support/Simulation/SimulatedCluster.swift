@@ -1,7 +1,8 @@
 package import KVCore
 package import KVHistory
-internal import KVRegistry
+package import KVMembership
 package import KVNode
+internal import KVRegistry
 package import KVSharding
 internal import KVStorage
 internal import KVWire
@@ -42,8 +43,15 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var zones: [String: String] = [:]
     /// Each machine has a disk.
     package var hasDisks = false
-    /// Where there are disks, every write waits for them.
+    /// Where there are disks, the cluster begins with the level `durable`, and not `logged`.
     package var isDurableByDefault = true
+    /// The last one.
+    var levelChange: LevelChange?
+    /// How many event loops each process has.
+    package var loopCount = 1
+    /// The time between two flushes that no write has asked for. 0 = each tick flushes.
+    var flushMilliseconds: UInt64 = 0
+    var slowDisks: [String: Scenario.SlowDisk] = [:]
     /// False = a disk gets records only when a write waits for it.
     package var flushesUnasked = true
     /// Nodes that make checkpoints now and then though nothing needs them; nil = all.
@@ -52,8 +60,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     var hasSlowUpkeep = true
     /// What copies of shards have brought to all nodes.
     package internal(set) var copiedRecords = 0
-    /// For how long faults have held up pages with times to live. Those values end so much later at most.
-    var latePageMilliseconds: UInt64 = 0
+    /// For how long faults have held up the copies of values with times to live. They end so much later at most.
+    var lateValues: [[UInt8]: UInt64] = [:]
     /// The most that a page of a copy holds; nil = what the node asks for.
     package var maxCopyPageBytes: Int?
     /// How long a node waits for a page of a copy; nil = as long as it says.
@@ -64,17 +72,17 @@ package final class SimulatedCluster: @unchecked Sendable {
     private var latestClock: UInt64 = 0
     var disks: [String: SimulatedDisk] = [:]
     var unmounted: [String: SimulatedDisk] = [:]
+    /// The disk with which each process has started.
+    private(set) var volumes: [UInt64: SimulatedDisk] = [:]
+    /// The processes that have ended with all their records on their disks.
+    var closedLogs: Set<UInt64> = []
     var asideFolders: [String: SimulatedAsideFolder] = [:]
     /// The machines whose disks end no flush.
     package var hungDisks: Set<String> = []
     /// The map in force.
     package private(set) var map: ShardMap?
-    /// What the judges are told.
-    var onMap: (ShardMap) -> Void = { _ in }
-    var onView: (_ shard: Int, _ old: ShardView?, ShardView) -> Void = { _, _, _ in }
-    var onGivingUp: (_ shard: Int, _ node: String) -> Void = { _, _ in }
-    /// When values may have been read that no disk had, and that a crash took: writers never heard of their success.
-    package internal(set) var doubtfulReads: [Span] = []
+    /// Nil = this is a story, which makes its own checks.
+    var judges: CopyJudges?
     /// All nodes are on one machine: the system knows which processes have ended.
     package let isLocal: Bool
 
@@ -87,11 +95,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     private var slept: UInt64 = 0
     /// When processes ended, as instants.
     var ends: [UInt64: UInt64] = [:]
-    /// Until when the disks of ended processes had everything, as instants.
-    var lastFlushes: [UInt64: UInt64] = [:]
     package private(set) var losses: [Loss] = []
-    /// How often an operator may have given up a node, by shard.
-    package var recoveries: [Int: Int] = [:]
     package private(set) var viewCount = 0
     /// What must not happen whatever becomes of the machines.
     package private(set) var faults: [String] = []
@@ -154,7 +158,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     package func stop() {
         agenda = Agenda()
         network = Network()
-        (onMap, onView, onGivingUp) = ({ _ in }, { _, _, _ in }, { _, _ in })
+        judges = nil
         for process in processes.values { process.forgetWaiting() }
         processes = [:]
         twins = [:]
@@ -200,14 +204,14 @@ package final class SimulatedCluster: @unchecked Sendable {
         let change = RegistryChange(key: "map", expected: current?.revision ?? 0, value: Array(map.json().utf8))
         _ = registry.table.replace([change])
         self.map = map
-        onMap(map)
+        judges?.note(map)
         log("map \(registry.table.revision): \(map.shards.map { map.members(of: $0).joined(separator: ",") })")
         tellNodes()
     }
 
     /// A shard's view in force.
     package func view(of shard: Int) -> ShardView? {
-        registry.table.entries(since: 0).first { $0.key == "shard/\(shard)" }.flatMap { ShardView(json: $0.value) }
+        registry.table.entries(since: 0).first { $0.key == "shard/\(shard)" }.flatMap { try? ShardView(json: $0.value) }
     }
 
     func replace(_ changes: [RegistryChange]) -> [RegistryOutcome] {
@@ -216,12 +220,12 @@ package final class SimulatedCluster: @unchecked Sendable {
         for (change, outcome) in zip(changes, outcomes) {
             if case .written = outcome, change.key == "map", let planned = try? ShardMap(json: change.value) {
                 map = planned
-                onMap(planned)
+                judges?.note(planned)
             }
             guard case .written = outcome, change.key.hasPrefix("shard/"), let shard = Int(change.key.dropFirst(6)),
-                let view = ShardView(json: change.value)
+                let view = try? ShardView(json: change.value)
             else { continue }
-            changed(shard, from: old[change.key].flatMap { ShardView(json: $0) }, to: view)
+            changed(shard, from: old[change.key].flatMap { try? ShardView(json: $0) }, to: view)
         }
         tellNodes()
         return outcomes
@@ -234,7 +238,10 @@ package final class SimulatedCluster: @unchecked Sendable {
             after(UInt64.random(in: registry.delayMilliseconds, using: &random)) { [self] in
                 guard processes[name] === process, !registry.isAway(for: name, process.number) else { return }
                 let entries = registry.table.entries(since: 0)
-                process.whenAwake { process.node.registryChanged(entries) }
+                process.whenAwake { [self] in
+                    process.node.registryChanged(entries)
+                    followLevelChange()
+                }
             }
         }
     }
@@ -263,7 +270,15 @@ package final class SimulatedCluster: @unchecked Sendable {
             let disk = disk(name)
             if !disk.isPowered { disk.restart() }
             do {
-                data = try StoredData(disk, cluster: identity, node: name, pool: pool, now: environment.now)
+                data = try StoredData(
+                    disk,
+                    cluster: identity,
+                    node: name,
+                    pool: pool,
+                    bufferBytes: slowDisks[name]?.bufferBytes,
+                    now: environment.now
+                )
+                volumes[number] = disk
             } catch {
                 log("\(name) can't start: \(error)")
                 return after(100) { if self.processes[name] == nil { self.start(name) } }
@@ -271,7 +286,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         }
         if let found = data?.found {
             let counts = found.liveCounts.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value)" }
-            log("\(name) finds live records by shard [\(counts.joined(separator: ", "))], \(found.disk)")
+            log("\(name) finds live records by shard [\(counts.joined(separator: ", "))]")
         }
         let process = SimulatedProcess(
             name: name,
@@ -280,14 +295,13 @@ package final class SimulatedCluster: @unchecked Sendable {
             pool: pool,
             data: data,
             asideFolder: asideFolder(name),
-            startedAt: instant(),
+            loopCount: loopCount,
             times: times,
             ablations: ablations,
-            isDurableByDefault: isDurableByDefault && hasDisks,
+            durability: durability,
             environment: environment,
             report: { [unowned self] event in
                 reports.append((name, event))
-                if case .setAside(let shard, _, _) = event { onGivingUp(shard, name) }
                 log("\(name): \(event)")
             }
         )
@@ -295,16 +309,16 @@ package final class SimulatedCluster: @unchecked Sendable {
         processes[name] = process
         darkMachines.remove(name)
         log("\(name) starts as process \(number)")
-        register(name, process, data?.found.disk)
+        register(name, process)
         tick(name, process)
     }
 
     /// As a server does it: registers, then reads the registry.
-    private func register(_ name: String, _ process: SimulatedProcess, _ disk: NodeRegistration.Disk?) {
+    private func register(_ name: String, _ process: SimulatedProcess) {
         after(UInt64.random(in: registry.delayMilliseconds, using: &random)) { [self] in
             guard processes[name] === process else { return }
             if registry.isAway(for: name, process.number) || !isAdmitted(name) {
-                return after(100) { self.register(name, process, disk) }
+                return after(100) { self.register(name, process) }
             }
             let key = "node/\(name)"
             let current = registry.table.entries(since: 0).first { $0.key == key }
@@ -312,11 +326,11 @@ package final class SimulatedCluster: @unchecked Sendable {
                 address: NodeAddress(host: name, port: 1),
                 process: process.number,
                 zone: zones[name],
-                disk: disk
+                disk: process.node.diskID
             )
             let change = RegistryChange(key: key, expected: current?.revision ?? 0, value: registration.json)
             guard case .written(let incarnation)? = registry.table.replace([change]).first else { return }
-            if let data = process.log, !data.begin(incarnation: incarnation, now: process.now) {
+            if !process.node.claimDisk(incarnation: incarnation) {
                 log("\(name) can't write to its disk")
                 crash(name)
                 return after(100) { if self.processes[name] == nil { self.start(name) } }
@@ -330,7 +344,6 @@ package final class SimulatedCluster: @unchecked Sendable {
         noteClocks()
         guard let process = processes.removeValue(forKey: name) else { return }
         log("\(name) crashes\(isDark ? " with its machine" : "")")
-        noteLoss(of: process)
         if isDark { darkMachines.insert(name) } else { process.disconnect() }
         process.forgetWaiting()
         ended.insert(process.number)
@@ -359,9 +372,9 @@ package final class SimulatedCluster: @unchecked Sendable {
             guard lives(process) else { return }
             if !process.isHung {
                 process.node.tick()
-                _ = process.handler.maintain(now: process.now)
+                process.maintain()
                 writeToDisk(name, process)
-                process.planPass()
+                process.planPasses()
             }
             tick(name, process)
         }
@@ -369,36 +382,26 @@ package final class SimulatedCluster: @unchecked Sendable {
 
     // MARK: What is true
 
-    /// A view was written. One that begins empty is right only if no process lives that had the records.
+    /// A view was written.
     func changed(_ shard: Int, from old: ShardView?, to view: ShardView) {
         viewCount += 1
-        onView(shard, old, view)
         log("shard \(shard): view \(view.number) of \(names(view.members)), joining \(names(view.joining))")
-        guard view.memorySince == view.number, let old, !old.members.isEmpty else { return }
-        noteRecovery(from: old, to: view)
-        var loss = Loss(shard: shard, span: Span(0, 0), remains: .all, repeatsCalls: mayRepeatCalls(of: shard))
-        defer {
-            // A recovery that begins again leaves its primary alive.
-            let start = old.members.compactMap { ends[$0.process] }.max() ?? (old.recovering.isEmpty ? 0 : instant())
-            loss.span = Span(start, instant())
-            losses.append(loss)
-        }
-        guard view.began == view.number else { return }
-        // R10 takes a node's new process for the end of its earlier one.
-        for member in old.members where twins[member.node]?.process.number == member.process { endTwin(member.node) }
-        let leavesOlder = view.loss?.disks.isEmpty == false
-        loss.remains = leavesOlder ? .older : .nothing
-        // The first one that merged them may have ended before it had all, and the copies may be lost since.
-        // `WriteJudge` sees to it that none is left out.
-        let isAgain = old.recovering.contains(where: \.isOutdated)
-        if hasDisks, !isAgain {
-            guard recoveries[shard, default: 0] > 0 else {
-                return faults.append("shard \(shard) began empty though its records were on disks")
+        if let old, view.streamStart != old.streamStart, !old.members.isEmpty {
+            log("shard \(shard) begins a new stream, and reports the loss of \(view.reportedLoss)")
+            let span = Span(old.members.compactMap { ends[$0.process] }.max() ?? 0, instant())
+            losses.append(Loss(shard: shard, span: span, remains: .all, repeatsCalls: mayRepeatCalls(of: shard)))
+            // R10 takes a node's new process for the end of its earlier one.
+            for member in old.members where twins[member.node]?.process.number == member.process {
+                endTwin(member.node)
             }
-            recoveries[shard]! -= 1
         }
-        let living = old.members.filter { ends[$0.process] == nil && old.recovering.isEmpty }.map(\.node)
-        if !living.isEmpty { faults.append("shard \(shard) began empty though \(living) had it") }
+        judges?.note(view, of: shard, after: old)
+    }
+
+    /// A primary has opened the stream of the shard's last recovery.
+    func noteRecovery(of shard: Int, remains: Loss.Remains) {
+        guard let index = losses.lastIndex(where: { $0.shard == shard }) else { return }
+        (losses[index].span.end, losses[index].remains) = (instant(), remains)
     }
 
     private func names(_ replicas: [ShardView.Replica]) -> String {

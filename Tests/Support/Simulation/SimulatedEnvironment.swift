@@ -5,7 +5,7 @@ internal import KVNode
 internal import KVWire
 
 /// What one simulated process sees of the world; nothing once it has ended.
-final class SimulatedEnvironment: NodeEnvironment, @unchecked Sendable {
+final class SimulatedEnvironment: NodeEnvironment, StreamObserver, @unchecked Sendable {
     private unowned let cluster: SimulatedCluster
     private let name: String
     private let process: UInt64
@@ -20,6 +20,14 @@ final class SimulatedEnvironment: NodeEnvironment, @unchecked Sendable {
 
     var now: MonotonicTime { MonotonicTime(milliseconds: clock.steady(cluster.now)) }
     var wall: WallTime { WallTime(milliseconds: cluster.wall(name)) }
+
+    var streamObserver: (any StreamObserver)? { cluster.judges == nil ? nil : self }
+
+    func willOpen(shard: Int, stream: UInt64, after last: Version, values: [ObservedRecord]) {
+        cluster.judges?[shard].willOpen(stream: stream, after: last, values: values, on: name)
+    }
+
+    func didAppend(_ entry: ObservedEntry, shard: Int) { cluster.judges?[shard].didAppend(entry, by: process) }
 
     /// Runs `body` when the process is awake, if it still lives.
     private func then(_ body: @escaping () -> Void) {
@@ -44,7 +52,7 @@ final class SimulatedEnvironment: NodeEnvironment, @unchecked Sendable {
                     self.cluster.note(page, after: self.cluster.now - sent)
                 }
                 completion(result)
-                self.cluster.living(self.process)?.planPass()
+                self.cluster.living(self.process)?.planPasses()
             }
         }
     }

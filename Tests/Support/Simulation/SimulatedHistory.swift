@@ -1,5 +1,6 @@
 internal import KVCore
 package import KVHistory
+internal import KVMembership
 internal import KVNode
 internal import KVDiskLog
 internal import KVSharding
@@ -16,6 +17,7 @@ package struct SimulatedHistory: Sendable {
         package var losses = 0
         package var views = 0
         package var faults: [String: Int] = [:]
+        package var recoveries: [String: Int] = [:]
         /// What the cluster did not do once all was well, or did though it must not.
         package var failures: [String] = []
         package var violations: [Violation] = []
@@ -54,6 +56,9 @@ package struct SimulatedHistory: Sendable {
         cluster.ablations = scenario.ablations
         cluster.memoryLimits = scenario.memoryLimits
         cluster.hasDisks = scenario.hasDisks
+        cluster.isDurableByDefault = scenario.isDurable
+        cluster.loopCount = scenario.loopCount
+        (cluster.flushMilliseconds, cluster.slowDisks) = (scenario.flushMilliseconds, scenario.slowDisks)
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? 1 : nil
         for line in scenario.lines { cluster.log(line) }
         let copies = CopyJudges(scenario, cluster)
@@ -97,8 +102,10 @@ package struct SimulatedHistory: Sendable {
         if scenario.unmountMilliseconds != nil { report.faults["start without volumes"] = 1 }
         calls.stop()
         recover(cluster, load, clients, &report)
-        report.failures += copies.failures(report.scenario.lastMap, isSettled: report.replicasAfter > 0)
         report.failures += calls.finish(report.scenario.lastMap)
+        report.failures =
+            copies.failures(report.scenario.lastMap, isSettled: report.replicasAfter > 0) + report.failures
+        report.recoveries = copies.recoveries
         judge(cluster, load.operations + calls.operations(beside: load.operations), load, &report)
         return report
     }
@@ -116,6 +123,7 @@ package struct SimulatedHistory: Sendable {
         }
         cluster.run(milliseconds: 500)
         cluster.copyTimeoutMilliseconds = nil
+        if let outage = standstill.outage { faults.begin(outage) }
         faults.standStill(standstill.milliseconds)
         load.rest(standstill.milliseconds)
         cluster.run(milliseconds: standstill.milliseconds)
@@ -210,14 +218,11 @@ package struct SimulatedHistory: Sendable {
         _ report: inout Report
     ) {
         var history = History()
-        history.operations = operations.filter { operation in
-            guard case .read = operation.action else { return true }
-            return !cluster.doubtfulReads.contains { !operation.span.precedes($0) && !$0.precedes(operation.span) }
-        }
+        history.operations = operations
         history.shardCount = scenario.shardCount
         history.losses = cluster.losses
-        history.expiryTolerance.lateMilliseconds =
-            100 + 10 * scenario.network.delayMilliseconds.upperBound + cluster.latePageMilliseconds
+        history.expiryTolerance.lateMilliseconds = 100 + 10 * scenario.network.delayMilliseconds.upperBound
+        history.expiryTolerance.lateValues = cluster.lateValues
         report.violations = history.violations()
         report.failures += cluster.faults
         report.operations = load.counts.reads + load.counts.writes

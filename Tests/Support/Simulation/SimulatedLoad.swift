@@ -120,13 +120,14 @@ final class SimulatedLoad {
         lastValue += 1
         let value = isDelete ? [] : scenario.load.contents.value("v\(lastValue)", &random)
         let mayReplicate = client.replicatesSets && !isDelete && condition == nil && random.chance(0.9)
-        let request = SetRequest(
+        var request = SetRequest(
             key: key,
             value: value,
             ttlMilliseconds: Int64(life),
             condition: condition,
             withVersion: !mayReplicate
         )
+        request.durability = scenario.drawLevel(&random)
         let begin = cluster.instant()
         underWay += 1
         client.write(request, isDelete: isDelete, timeoutMilliseconds: callMilliseconds) { [self] end in

@@ -106,8 +106,7 @@ extension SimulatedCluster {
             [self] result in
             guard let response = try? result.get(), response.applies else { return }
             log("recover shard \(shard) on \(name): \(response.text)")
-            recoveries[shard, default: 0] += 1
-            for name in node.isEmpty ? Array(unmounted.keys) : [node] { onGivingUp(shard, name) }
+            for name in node.isEmpty ? Array(unmounted.keys) : [node] { judges?[shard].giveUp(name) }
         }
     }
 }

@@ -1,5 +1,6 @@
 internal import KVCore
 internal import KVDiskLog
+internal import KVMembership
 internal import KVRegistry
 internal import KVSecurity
 package import KVNode
@@ -7,10 +8,9 @@ package import KVSharding
 internal import KVStorage
 package import KVWire
 
-/// One simulated server: a real node and one handler; a crash loses both.
+/// One simulated server: a real node with a handler for each event loop. A crash loses all of that.
 package final class SimulatedProcess {
     package let node: Node
-    package let handler: NodeHandler
     package let name: String
     /// Tells the lives of a server apart.
     package let number: UInt64
@@ -22,18 +22,17 @@ package final class SimulatedProcess {
     /// What to call when the connection is lost, for each request that is not answered.
     private var calls: [Int: () -> Void] = [:]
     private var lastCall = 0
-    /// When the loop runs its next pass, by the steady clock.
-    private var nextPass = MonotonicTime.max
+    private let loops: [Loop]
     private let environment: any NodeEnvironment
     private let pool: MemoryPool
-    private let answers = Answers()
     private let output = OutputBuffer()
     private var lastRequest: UInt32 = 0
 
     /// Nil = it keeps its records in memory only.
     let log: RecordLog?
-    /// Until when its disk has everything, as an instant.
-    var flushedAt: UInt64
+    /// When it next flushes unasked, and until when its disk is busy, by the cluster's time.
+    var nextFlush: UInt64 = 0
+    var diskBusyUntil: UInt64 = 0
     var isFlushPlanned = false
 
     /// Few, as the keys of a simulation are.
@@ -46,10 +45,10 @@ package final class SimulatedProcess {
         pool: MemoryPool,
         data: StoredData?,
         asideFolder: any AsideFolder,
-        startedAt: UInt64,
+        loopCount: Int,
         times: ReplicationTimes,
         ablations: Set<Ablation>,
-        isDurableByDefault: Bool,
+        durability: ClusterSettings.Durability,
         environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void
     ) {
@@ -58,12 +57,11 @@ package final class SimulatedProcess {
         self.environment = environment
         self.pool = pool
         log = data?.log
-        flushedAt = startedAt
         node = Node(
             name: name,
             process: number,
             cluster: cluster,
-            settings: ClusterSettings(durability: isDurableByDefault ? .durable : data == nil ? .memory : .logged),
+            settings: ClusterSettings(durability: durability),
             pool: pool,
             serverVersion: "simulated",
             times: times,
@@ -75,9 +73,11 @@ package final class SimulatedProcess {
             environment: environment,
             report: report
         )
-        handler = node.makeHandler(answers: answers)
-        answers.onWake = { [unowned self] in planPass() }
+        loops = (0..<loopCount).map { [node] _ in Loop(node, environment) }
     }
+
+    /// That of the first event loop.
+    package var handler: NodeHandler { loops[0].handler }
 
     /// Has the handler answer an encoded request, at once or later.
     /// - Parameters:
@@ -87,11 +87,13 @@ package final class SimulatedProcess {
         _ request: Request,
         connection: UInt64,
         from cluster: ClusterIdentity? = nil,
+        loop index: Int = 0,
         isRouted: Bool = false,
         timeoutMilliseconds: UInt64,
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
-        if let cluster, !handler.isMember(connection: connection) { introduce(cluster, connection) }
+        let (handler, answers) = (loops[index].handler, loops[index].answers)
+        if let cluster, !handler.isMember(connection: connection) { introduce(cluster, connection, loop: index) }
         lastRequest += 1
         let number = lastRequest
         answers.expect(number) { header, body in
@@ -124,38 +126,24 @@ package final class SimulatedProcess {
                 _ = handler.handle(frames, now: now, outputLimit: 1, output: output)
             }
         }
-        planPass()
+        loops[index].planPass()
         if output.count > 0 { answers.take(Array(output.bytes)) }
     }
 
-    /// The loop ends a pass, after all that is due at that moment.
-    func planPass(in milliseconds: UInt64 = 0) {
-        let time = now + milliseconds
-        guard time < nextPass else { return }
-        nextPass = time
-        environment.after(milliseconds: milliseconds) { [pass = Pass(process: self)] in pass.process.endPass(time) }
-    }
+    func planPasses() { for loop in loops { loop.planPass() } }
 
-    /// The environment runs nothing for a process that has ended.
-    private struct Pass: @unchecked Sendable { unowned let process: SimulatedProcess }
-
-    private func endPass(_ time: MonotonicTime) {
-        guard time == nextPass else { return }
-        nextPass = .max
-        let wait = handler.endPass(now: now)
-        // Time must go on, also for a handler that always has work. Each tick brings a pass.
-        if wait < 60 { planPass(in: UInt64(max(1, wait))) }
-    }
+    /// Each loop does its share of the background work.
+    func maintain() { for loop in loops { _ = loop.handler.maintain(now: now) } }
 
     /// By the steady clock.
     var now: MonotonicTime { environment.now }
 
-    private func introduce(_ cluster: ClusterIdentity, _ connection: UInt64) {
+    private func introduce(_ cluster: ClusterIdentity, _ connection: UInt64, loop: Int) {
         let claim = ClusterSecret.Claim(
             cluster: cluster.name,
             node: "a server",
             process: connection,
-            serverChallenge: handler.hello(connection: connection, now: now).challenge,
+            serverChallenge: loops[loop].handler.hello(connection: connection, now: now).challenge,
             clientChallenge: [1, 2, 3]
         )
         let request = IntroduceRequest(
@@ -165,7 +153,7 @@ package final class SimulatedProcess {
             challenge: claim.clientChallenge,
             proof: ClusterSecret(cluster.secret).proof(of: claim, by: .client)
         )
-        answer(request, connection: connection, timeoutMilliseconds: 0) { _ in }
+        answer(request, connection: connection, loop: loop, timeoutMilliseconds: 0) { _ in }
     }
 
     /// A request has come in.
@@ -186,8 +174,10 @@ package final class SimulatedProcess {
     /// What waits refers to the whole cluster, and would keep it in memory.
     func forgetWaiting() {
         (backlog, calls) = ([], [:])
-        answers.forget()
-        answers.onWake = {}
+        for loop in loops {
+            loop.answers.forget()
+            loop.answers.onWake = {}
+        }
     }
 
     /// Runs `body` at once, or when the process goes on.
@@ -205,6 +195,38 @@ package final class SimulatedProcess {
         isHung = false
         defer { backlog = [] }
         return backlog
+    }
+}
+
+/// One event loop of a process.
+private final class Loop: @unchecked Sendable {
+    let handler: NodeHandler
+    let answers = Answers()
+    private let environment: any NodeEnvironment
+    /// When it runs its next pass, by the steady clock.
+    private var nextPass = MonotonicTime.max
+
+    init(_ node: Node, _ environment: any NodeEnvironment) {
+        self.environment = environment
+        handler = node.makeHandler(answers: answers)
+        answers.onWake = { [unowned self] in planPass() }
+    }
+
+    /// The loop ends a pass, after all that is due at that moment.
+    func planPass(in milliseconds: UInt64 = 0) {
+        let time = environment.now + milliseconds
+        guard time < nextPass else { return }
+        nextPass = time
+        // The environment runs nothing for a process that has ended.
+        environment.after(milliseconds: milliseconds) { [unowned self] in endPass(time) }
+    }
+
+    private func endPass(_ time: MonotonicTime) {
+        guard time == nextPass else { return }
+        nextPass = .max
+        let wait = handler.endPass(now: environment.now)
+        // Time must go on, also for a handler that always has work. Each tick brings a pass.
+        if wait < 60 { planPass(in: UInt64(max(1, wait))) }
     }
 }
 

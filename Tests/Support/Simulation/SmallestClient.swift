@@ -42,7 +42,7 @@ final class SmallestClient: StoreClient {
             if left == 0 { return done(isInDoubt ? .unknown : .failed) }
             let wait = kind.hasIDs ? min(left, timeoutMilliseconds / 4) : left
             guard isDelete else { return send(request, wait, ended) }
-            send(DeleteRequest(key: request.key, call: request.call, condition: request.condition), wait, ended)
+            send(DeleteRequest(like: request), wait, ended)
         }
         func ended(_ result: Result<MutationResponse, RPCError>) {
             switch result {

@@ -12,6 +12,14 @@ package protocol StoreClient: AnyObject {
     func write(_ request: SetRequest, isDelete: Bool, timeoutMilliseconds: UInt64, _ done: @escaping (WriteEnd) -> Void)
 }
 
+extension DeleteRequest {
+    /// With the key, the call, the condition and the level of a Set.
+    init(like set: SetRequest) {
+        self.init(key: set.key, call: set.call, condition: set.condition)
+        durability = set.durability
+    }
+}
+
 package enum WriteEnd: Hashable {
     /// With the version, if the request asked for it.
     case done(Version)

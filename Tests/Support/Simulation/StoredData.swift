@@ -10,18 +10,22 @@ struct StoredData {
     let log: RecordLog
     let found: FoundRecords
 
-    /// - Parameter now: the process's steady clock.
+    /// - Parameters:
+    ///   - bufferBytes: what may wait for the disk in memory; nil = as in a server.
+    ///   - now: the process's steady clock.
     init(
         _ disk: SimulatedDisk,
         cluster: ClusterIdentity,
         node: String,
         pool: MemoryPool,
+        bufferBytes: Int?,
         now: MonotonicTime
     ) throws {
         var configuration = RecordLog.Configuration()
         // A history fills several.
         configuration.segmentBytes = 16 << 10
         configuration.frameBytes = 1 << 10
+        if let bufferBytes { configuration.maxBufferedBytes = bufferBytes }
         let recovery = try Recovery(
             disk: disk,
             identity: LogIdentity(cluster: cluster.name, node: node),

@@ -128,18 +128,33 @@ import Testing
         #expect(violations(operations, after: [Loss(shard: 1, span: Span(5000, 8000), remains: .older)]).isEmpty)
     }
 
-    @Test func anOlderCopyMayShowAnEntryThatWasNeverCommitted() {
-        let (early, late): (UInt64, UInt64) = (0x1_0000_0001, 0x2_0000_0001)
-        let older = [Loss(shard: 1, span: Span(5000, 8000), remains: .older)]
-        let complete = [Loss(shard: 1, span: Span(5000, 8000), remains: .all)]
-        let set = write("a", 0...3).with(version: late)
-        let revived = read("a", 10...11).with(version: early)
-        #expect(violations([set, revived], after: older).isEmpty)
-        #expect(violations([set, revived], after: complete).count == 1)
-        let before = read("a", 1...2).with(version: early)
-        #expect(violations([before, set, revived], after: older).count == 1, "both were committed")
-        let repeated = write("a", 0...20).with(version: late)
-        #expect(violations([repeated, revived], after: older).count == 1, "it was executed again after the loss")
+    @Test func aRecoverySetsAKeyBackToExactlyOneValue() {
+        let writes = [
+            write("a", 0...1).with(version: 1), write("b", 2...3).with(version: 2), write("c", 4...4).with(version: 3),
+        ]
+        func recovery(to value: String?, of key: [UInt8]? = nil, at end: UInt64 = 8000) -> Loss {
+            let values = [key ?? writes[0].key: value.map { Array($0.utf8) }]
+            return Loss(shard: 1, span: Span(end - 3000, end), remains: .exactly(values, isMixed: false))
+        }
+        for seen in ["a", "b", "c", nil] {
+            let operations = writes + [read(seen, 10...11)]
+            #expect(violations(operations, after: [recovery(to: "b")]).isEmpty == (seen == "b"))
+            #expect(violations(operations, after: [recovery(to: nil)]).isEmpty == (seen == nil))
+            #expect(violations(operations, after: [recovery(to: "b", of: [9])]).isEmpty == (seen == "c"))
+        }
+        let twice = writes + [read("b", 10...11), write("d", 12...13), read("b", 20...21)]
+        #expect(violations(twice, after: [recovery(to: "b")]).count == 1)
+        #expect(violations(twice, after: [recovery(to: "b"), recovery(to: "b", at: 18_000)]).isEmpty)
+        #expect(violations(writes + [read("b", 5...6)], after: [recovery(to: "b")]).count == 1, "it came too early")
+    }
+
+    @Test func onlyAValueWhoseCopyWasLateMayEndLate() {
+        var history = History()
+        history.operations = [write("a", 0...1, ttl: 5), read("a", 300...301)]
+        history.expiryTolerance.lateValues = [Array("b".utf8): 300]
+        #expect(history.violations().count == 1)
+        history.expiryTolerance.lateValues = [Array("a".utf8): 300]
+        #expect(history.violations().isEmpty)
     }
 
     @Test(arguments: [Loss.Remains.older, .all], [false, true])

@@ -1,0 +1,90 @@
+package import KVCore
+import KVStorage
+import KVWire
+
+/// Sees every entry that a node appends as a primary. The simulation rebuilds the shards' streams from that, and checks
+/// recoveries against them. Servers have no observer.
+///
+/// It is called under the shard's lock, and must not call the node.
+package protocol StreamObserver: Sendable {
+    /// The node is about to append its first entry of a view.
+    /// - Parameters:
+    ///   - stream: the view in which the shard's stream began.
+    ///   - last: the version that the entry will follow.
+    ///   - values: all live records of the node's copy.
+    func willOpen(shard: Int, stream: UInt64, after last: Version, values: [ObservedRecord])
+
+    func didAppend(_ entry: ObservedEntry, shard: Int)
+}
+
+package struct ObservedEntry {
+    package let version: Version
+    package let previous: Version
+    /// The client and the number of the call that made the entry. The client is 0 if no call made it.
+    package let call: (client: UInt64, number: UInt64)
+    package let isOpening: Bool
+    package let records: [ObservedRecord]
+}
+
+package struct ObservedRecord {
+    package let key: [UInt8]
+    /// Nil = a tombstone.
+    package let value: [UInt8]?
+    package let version: Version
+    /// The time that is left; 0 = the value never expires.
+    package let ttlMilliseconds: Int64
+}
+
+extension ShardStream {
+    /// Call it for each new entry of the primary, if there is an observer.
+    @inline(never)
+    func show(_ header: StreamEntry.Header, _ records: [StreamEntry.Record], now: MonotonicTime) {
+        let entry = ObservedEntry(
+            version: header.version,
+            previous: header.previous,
+            call: (header.call.client, header.call.number),
+            isOpening: header.flags.contains(.opening),
+            records: records.map { ObservedRecord($0, header.version, now: now) }
+        )
+        settings.observer?.didAppend(entry, shard: shard)
+    }
+
+    @inline(never)
+    func show(_ entry: StreamEntry, now: MonotonicTime) {
+        var records: [StreamEntry.Record] = []
+        entry.forEachRecord { record, _ in records.append(record) }
+        show(entry.header, records, now: now)
+    }
+
+    /// Shows the observer, if there is one, the copy with which a primary opens its view.
+    func showCopy(stream: UInt64, now: MonotonicTime) {
+        guard let observer = settings.observer, let store else { return }
+        var values: [ObservedRecord] = []
+        var cursor: ScanCursor? = .start
+        while let position = cursor {
+            cursor = store.scan(from: position, maxBytes: 1 << 30, budget: 1 << 30) { found in
+                guard found.kind == .live else { return false }
+                let record = StreamEntry.Record(
+                    key: found.key,
+                    value: found.value,
+                    deadline: found.expiresAt,
+                    kind: .live
+                )
+                values.append(ObservedRecord(record, found.version, now: now))
+                return true
+            }
+        }
+        observer.willOpen(shard: shard, stream: stream, after: last, values: values)
+    }
+}
+
+extension ObservedRecord {
+    fileprivate init(_ record: StreamEntry.Record, _ version: Version, now: MonotonicTime) {
+        self.init(
+            key: Array(record.key),
+            value: record.kind == .live ? Array(record.value) : nil,
+            version: version,
+            ttlMilliseconds: TimeToLive.remainingMilliseconds(deadline: record.deadline, now: now.milliseconds)
+        )
+    }
+}

@@ -1,0 +1,183 @@
+internal import KVCore
+internal import KVHistory
+internal import KVNode
+
+/// Every entry that any primary of one shard has appended, committed or not, with the shard's contents after it.
+///
+/// The entries form a tree, because a dropped primary may have entries that its successor lacks, and a recovery may
+/// continue from an earlier entry. The tree knows nothing of how servers recover.
+struct StreamTree {
+    struct Call: Hashable {
+        var client: UInt64
+        var number: UInt64
+    }
+
+    /// For each key, by its index, the version of its value. `.none`, or no element, means that it has none.
+    struct State {
+        private(set) var versions: [Version] = []
+
+        subscript(key: Int) -> Version {
+            get { key < versions.count ? versions[key] : .none }
+            set {
+                versions += repeatElement(.none, count: max(0, key + 1 - versions.count))
+                versions[key] = newValue
+            }
+        }
+    }
+
+    /// An entry, or the root with which a stream begins.
+    struct Entry {
+        /// For a root, the entry whose state it has; none = there is no such entry.
+        var previous: Version
+        /// The view in which its stream began.
+        var stream: UInt64
+        /// When it was appended.
+        var time: UInt64 = 0
+        var keys: [Int] = []
+        var state: State
+        /// Only for a root without a previous entry: the newest version that may have removed each key by then.
+        var removals = State()
+    }
+
+    /// An entry and all before it.
+    struct Branch {
+        var versions: Set<Version> = []
+        /// The root at which it begins: an empty shard, or a mixed copy.
+        var first = Version.none
+    }
+
+    private struct Record: Hashable {
+        var key: Int
+        var version: Version
+    }
+
+    private struct Value {
+        var summary: [UInt8]
+        /// The simulated time from which it may have expired.
+        var earliestEnd: UInt64
+    }
+
+    private(set) var entries: [Version: Entry] = [:]
+    /// The greatest version.
+    private(set) var tip = Version.none
+    private(set) var versionsOfCalls: [Call: [Version]] = [:]
+    private(set) var keys: [[UInt8]] = []
+    private var keyIndices: [[UInt8]: Int] = [:]
+    private var values: [Record: Value] = [:]
+    private var removals = State()
+
+    // MARK: Growing
+
+    /// - Returns: what is wrong with the entry; nil = nothing.
+    mutating func append(_ observed: ObservedEntry, now: UInt64) -> String? {
+        guard let previous = entries[observed.previous] else { return "follows an entry that no primary appended" }
+        guard entries[observed.version] == nil else { return "has the version of another entry" }
+        var entry = Entry(previous: observed.previous, stream: previous.stream, time: now, state: previous.state)
+        for record in observed.records {
+            let key = index(of: record.key)
+            entry.keys.append(key)
+            entry.state[key] = record.value == nil ? .none : observed.version
+            if record.value == nil || record.ttlMilliseconds > 0 {
+                removals[key] = max(removals[key], observed.version)
+            }
+            guard let value = record.value else { continue }
+            // Clocks drift, and count whole milliseconds.
+            let life = UInt64(max(0, record.ttlMilliseconds / 100 * 95 - 5))
+            values[Record(key: key, version: observed.version)] = Value(
+                summary: Contents.summary(of: value),
+                earliestEnd: record.ttlMilliseconds == 0 ? .max : now + life
+            )
+        }
+        add(entry, as: observed.version)
+        if observed.call.client != 0 {
+            versionsOfCalls[Call(client: observed.call.client, number: observed.call.number), default: []]
+                .append(observed.version)
+        }
+        return nil
+    }
+
+    /// A stream begins with the given state.
+    mutating func addRoot(_ version: Version, stream: UInt64, state: State, after previous: Version?) {
+        let removals = previous == nil ? removals : State()
+        add(Entry(previous: previous ?? .none, stream: stream, state: state, removals: removals), as: version)
+    }
+
+    private mutating func add(_ entry: Entry, as version: Version) {
+        entries[version] = entry
+        tip = max(tip, version)
+    }
+
+    private mutating func index(of key: [UInt8]) -> Int {
+        if let index = keyIndices[key] { return index }
+        keyIndices[key] = keys.count
+        keys.append(key)
+        return keys.count - 1
+    }
+
+    // MARK: Copies
+
+    /// The state of a copy with these live records; nil = no entry has written one of them.
+    func state(of records: [ObservedRecord]) -> State? {
+        var state = State()
+        for record in records {
+            guard let key = keyIndices[record.key],
+                value(of: key, record.version) == record.value.map({ Contents.summary(of: $0) })
+            else { return nil }
+            state[key] = record.version
+        }
+        return state
+    }
+
+    func value(of key: Int, _ version: Version) -> [UInt8]? { values[Record(key: key, version: version)]?.summary }
+
+    /// The version of a key's value, unless that expires.
+    func lasting(_ key: Int, in state: State) -> Version {
+        values[Record(key: key, version: state[key])]?.earliestEnd == .max ? state[key] : .none
+    }
+
+    /// Whether a copy has the same value of a key as the stream. It may lack one that has expired.
+    private func agrees(_ copy: State, with stream: State, on key: Int, now: UInt64) -> Bool {
+        if copy[key] == stream[key] { return true }
+        return copy[key].isNone && values[Record(key: key, version: stream[key])].map { $0.earliestEnd <= now } == true
+    }
+
+    func differences(of copy: State, from stream: State, now: UInt64) -> [Int] {
+        keys.indices.filter { !agrees(copy, with: stream, on: $0, now: now) }
+    }
+
+    /// The newest entry after which the shard had this state. Of several, that one has the most acknowledged writes.
+    func newestEntry(with copy: State, now: UInt64) -> Version? {
+        let newestValue = copy.versions.max() ?? .none
+        return entries.keys.filter { $0 >= newestValue }.sorted(by: >).first { version in
+            let state = entries[version]!.state
+            return keys.indices.allSatisfy { agrees(copy, with: state, on: $0, now: now) }
+        }
+    }
+
+    // MARK: Branches
+
+    func branch(to last: Version) -> Branch {
+        var (branch, version) = (Branch(), last)
+        while let entry = entries[version], branch.versions.insert(version).inserted {
+            (branch.first, version) = (version, entry.previous)
+        }
+        return branch
+    }
+
+    /// Whether a branch has an entry. If it begins with a mixed copy, that counts for the entries of whose keys it has
+    /// no older values.
+    func contains(_ version: Version, in branch: Branch) -> Bool {
+        if branch.versions.contains(version) { return true }
+        guard version < branch.first, let root = entries[branch.first], let entry = entries[version] else {
+            return false
+        }
+        return entry.keys.allSatisfy { (root.state[$0].isNone ? root.removals[$0] : root.state[$0]) >= version }
+    }
+
+    func names(of keys: [Int]) -> [String] { keys.map { String(decoding: self.keys[$0], as: UTF8.self) } }
+}
+
+extension Version {
+    /// For people: the view and the count.
+    var place: String { "\(view).\(count)" }
+}
