@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # The tests that need a release build or much time: instructions per request, the measuring tool, the C client under
-# sanitizers, simulation, each rule left out, fuzzing and chaos. Each step says how long it took.
+# sanitizers, simulation, each rule left out, fuzzing, recovery, the small drill and chaos. Each step says how long it
+# took.
 #
 #   scripts/test-slow.sh [--short]
 #
-# --short takes fewer histories and seconds, as .ci/run does. docs/testing.md has the commands for still longer runs.
+# --short takes fewer histories and seconds, and leaves out the long tests of recovery, as .ci/run does. docs/testing.md
+# has the commands for still longer runs.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
 source "$(dirname "$0")/requirements.sh"
@@ -54,6 +56,12 @@ step "each rule left out"
 
 step "requests that no client would send"
 "$switches/Fuzz" --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed 1
+
+step "recovery"
+scripts/test-recovery.sh "$@"
+
+step "small drill"
+scripts/drill.sh --small
 
 step "rest of the debug build"
 wait "$job" || fail "the debug build failed: $(cat .build/debug-build.log)"

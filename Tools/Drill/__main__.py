@@ -24,7 +24,7 @@ from load import Load
 from shardkv import ShardKVError
 
 FULL = {"size": 2 << 30, "clients": 200, "rate": 1000, "seconds": 3.0, "patience": 300}
-SMALL = {"size": 32 << 20, "clients": 100, "rate": 600, "seconds": 0.7, "patience": 120}
+SMALL = {"size": 32 << 20, "clients": 100, "rate": 600, "seconds": 0.5, "patience": 120}
 
 
 def size(text: str) -> int:

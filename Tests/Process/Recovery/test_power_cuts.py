@@ -1,0 +1,135 @@
+"""After a power cut, two of three nodes return. The reference cluster runs these tests, with four shards."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+from direct import ALL, attempt, expect_unavailable, keys_of, members_at, read_all, wait_for_members
+from harness import Cluster, Network, SimulatedDisk, eventually
+
+from shardkv import Client, Options, ShardKVError
+from shardkv import kv_pb2 as kv
+
+pytestmark = pytest.mark.waits
+SHARDS = range(1, 5)
+KEYS = keys_of("key", 100)
+LONGER_THAN_THE_WAIT = 38
+"""A shard gives an absent member 30 s."""
+
+
+class Site:
+    """A cluster whose nodes can lose their power."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self._disks = {name: SimulatedDisk(node) for name, node in cluster.nodes.items()}
+
+    def cut_power(self, *names: str) -> None:
+        self.cluster.kill(*names)
+        for name in names:
+            self._disks[name].discard_unflushed()
+
+    def write(self, value: bytes) -> bool:
+        """Sets all keys with a new client. Returns whether all were acknowledged."""
+        credentials = self.cluster.credentials
+        assert credentials
+        try:
+            with Client(
+                self.cluster.url, options=Options(tls=credentials.context(), token=credentials.token)
+            ) as client:
+                client.set_many(dict.fromkeys(KEYS, value))
+        except ShardKVError:
+            return False
+        return True
+
+    def expect(self, value: bytes, *names: str) -> None:
+        for name in names:
+            assert read_all(self.cluster, name, KEYS) == [value] * len(KEYS), name
+
+    def expect_to_wait_for(self, absent: str, *present: str) -> None:
+        expect_unavailable(self.cluster, present, KEYS[0], LONGER_THAN_THE_WAIT)
+        (problem,) = self.cluster.problems("shards_await_absent")
+        assert (problem["nodes"], problem["shards"]) == ([absent], list(SHARDS))
+
+
+@contextmanager
+def filled_site(level: str | None = None, network: Network | None = None) -> Iterator[Site]:
+    """Without a level the cluster has its default, which is `durable`."""
+    options = {"durability": level} if level else {}
+    with Cluster(policy={"shards": len(SHARDS)}, options=options, network=network, start=False) as cluster:
+        site = Site(cluster)
+        cluster.start()
+        cluster.wait_ready(90)
+        eventually("the keys are written", lambda: site.write(b"before"), 60)
+        cluster.wait_ready(90)
+        yield site
+
+
+def wait_until_served(cluster: Cluster, name: str) -> None:
+    for key in KEYS:
+        eventually(f"{name} serves {key!r}", lambda key=key: attempt(cluster, name, kv.GetRequest(key=key)), 90, 0.5)
+
+
+def test_two_of_three_go_on_by_themselves() -> None:
+    with filled_site() as site:
+        site.cut_power(*ALL)
+        site.cluster.start("n2", "n3")
+        wait_until_served(site.cluster, "n2")
+        site.expect(b"before", "n2", "n3")
+        eventually("the shards take writes", lambda: site.write(b"after"), 60)
+        site.cluster.start("n1")
+        site.cluster.wait_ready(90)
+        site.expect(b"after", *ALL)
+        assert site.cluster.problems("records_lost") == []
+
+
+def test_two_of_three_wait_at_logged() -> None:
+    """The third disk may have acknowledged writes that the other two lack."""
+    with filled_site("logged") as site:
+        site.cut_power(*ALL)
+        site.cluster.start("n2", "n3")
+        site.expect_to_wait_for("n1", "n2", "n3")
+        site.cluster.start("n1")
+        site.cluster.wait_ready(90)
+        assert b"refused" not in read_all(site.cluster, "n1", KEYS)
+
+
+def test_two_of_three_wait_for_a_lone_member() -> None:
+    """A lone member answers reads without a lease, so it may still serve behind a partition."""
+    with filled_site() as site:
+        site.cut_power("n2", "n3")
+        for shard in SHARDS:
+            wait_for_members(site.cluster, "n1", ["n1"], shard)
+        site.cut_power("n1")
+        site.cluster.start("n2", "n3")
+        site.expect_to_wait_for("n1", "n2", "n3")
+        site.cluster.start("n1")
+        site.cluster.wait_ready(90)
+        site.expect(b"before", *ALL)
+        assert site.cluster.problems("records_lost") == []
+
+
+def test_a_third_member_that_is_only_cut_off_serves_nothing_stale(network: Network) -> None:
+    with filled_site(network=network) as site:
+        cluster = site.cluster
+        # n1 is paused meanwhile, so that neither side drops the other before the faults are complete.
+        cluster.send(signal.SIGSTOP, "n1")
+        site.cut_power("n2", "n3")
+        network.cut("n1", [address for host, address in network.addresses.items() if host != "n1"])
+        cluster.send(signal.SIGCONT, "n1")
+        cluster.start("n2", "n3")
+        wait_until_served(cluster, "n2")
+        site.expect(b"before", "n2", "n3")
+        eventually("the shards take writes", lambda: site.write(b"after"), 60)
+
+        assert all("n1" in members_at(cluster, "n1", shard) for shard in SHARDS), "n1 has not heard of the new views"
+        for key in KEYS[:8]:
+            assert not attempt(cluster, "n1", kv.GetRequest(key=key), seconds=0.3)
+            assert not attempt(cluster, "n1", kv.SetRequest(key=b"at n1 " + key), seconds=0.3)
+        network.mend("n1")
+        cluster.wait_ready(90)
+        site.expect(b"after", *ALL)
+        assert cluster.problems("records_lost") == []

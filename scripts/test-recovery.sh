@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Crashes, power cuts and failed disks of real servers, each with a schedule that has once lost data or stopped a shard.
+#
+#   scripts/test-recovery.sh [--short] [OPTION OF PYTEST…]
+#
+# --short leaves out the tests that take over a minute or much data. Those that cut the network are skipped without
+# root. SHARDKV_BINARY=PROGRAM is the server to test; without it a release build is made.
+set -euo pipefail
+# shellcheck source=scripts/requirements.sh
+source "$(dirname "$0")/requirements.sh"
+help_if_asked "$@"
+cd "$(dirname "$0")/.."
+export PATH=$PATH:/usr/sbin
+install_missing cc:gcc openssl:openssl ip:iproute2 nft:nftables
+provide_etcd
+provide_python
+provide_server
+is_short=false
+if [ "${1:-}" = --short ]; then
+    is_short=true
+    shift
+fi
+pytest=(.build/python/bin/pytest Tests/Process/Recovery --quiet -rsfE --dist loadgroup)
+# The tests mostly wait, so they run side by side; loadgroup deals them out one at a time. The exit code 5 says that the
+# options select none of them.
+"${pytest[@]}" -m "not long" --numprocesses 10 "$@" || [ $? = 5 ]
+$is_short || "${pytest[@]}" -m long --numprocesses 2 "$@" || [ $? = 5 ]
