@@ -1,0 +1,40 @@
+import KVCore
+import KVRegistry
+import KVSharding
+import Testing
+
+@testable import KVMembership
+
+/// R2, R8
+@Suite struct ProposalsTests {
+    private var proposals = Proposals()
+
+    private mutating func proposeDroppingN3(from shards: Int...) {
+        for shard in shards { _ = proposals.add(.make(3, ["n1", "n2"]), of: shard, replacing: 7, dropping: ["n3"]) }
+    }
+
+    private mutating func fail(isInDoubt: Bool) {
+        _ = proposals.end(.failure(RegistryError(.unavailable, "away", isInDoubt: isInDoubt)), now: .zero)
+    }
+
+    @Test mutating func aNodeGetsNoGrantUntilAllProposalsThatDropItAreDecided() {
+        proposeDroppingN3(from: 1, 2)
+        _ = proposals.end(.success([.conflict(nil), .written(revision: 8)]), now: .zero)
+        #expect(!proposals.drops("n3", from: 1) && proposals.dropsFromAnyShard("n3") && !proposals.isBusy)
+        proposals.viewChanged(2)
+        #expect(!proposals.dropsFromAnyShard("n3"))
+    }
+
+    @Test mutating func aLostAnswerLeavesTheProposalOpenThroughLaterFailures() {
+        proposeDroppingN3(from: 1)
+        fail(isInDoubt: false)
+        #expect(!proposals.dropsFromAnyShard("n3") && proposals.isPausing(at: .zero + 99))
+        for isInDoubt in [true, false] {
+            proposeDroppingN3(from: 1)
+            fail(isInDoubt: isInDoubt)
+            #expect(proposals.isInDoubt(1) && proposals.drops("n3", from: 1))
+        }
+        proposals.viewChanged(1)
+        #expect(!proposals.isInDoubt(1) && !proposals.dropsFromAnyShard("n3"))
+    }
+}

@@ -1,0 +1,124 @@
+import KVCore
+import KVSharding
+import Testing
+
+@testable import KVMembership
+
+/// R10. Unless a test says otherwise, n1, n2 and n3 have crashed as members of view 5, and are back with their disks.
+@Suite struct RecoveryPlanTests {
+    private var known = Knowledge.ofN1()
+    private let all = ["n1", "n2", "n3"]
+
+    private func at(_ view: UInt64, _ count: UInt32, mixed: Bool = false, intact: Bool = false, witnessed: Bool = false)
+        -> CopyReport
+    {
+        let position = CopyPosition(version: Version(view: view, count: count), isMixed: mixed)
+        let copy = CopyState(position: position, hasWitnessedSets: witnessed)
+        return CopyReport(incarnation: 0, intactSince: intact ? 0 : .max, copy: copy)
+    }
+
+    private func plan(_ view: ShardView, _ reports: [String: CopyReport], without nodes: Set<String> = [])
+        -> RecoveryPlan
+    {
+        RecoveryPlan(view, of: 1, reports: reports, writeOffs: .init(nodes: nodes), known)
+    }
+
+    /// The winner and the loss, or the awaited nodes.
+    private func outcome(_ plan: RecoveryPlan) -> String {
+        if !plan.awaited.isEmpty {
+            return "\(plan.mayLeaveOutAwaited ? "briefly waits" : "waits") \(plan.awaited.listed)"
+        }
+        if !plan.missingDisks.isEmpty { return "misses \(plan.missingDisks.listed)" }
+        return [plan.winner?.node, plan.winner?.loss?.rawValue].compactMap(\.self).joined(separator: " ")
+    }
+
+    @Test mutating func theGreatestPositionWinsAndTheMapBreaksTies() {
+        known.restart("n1", "n2", "n3")
+        let longest = plan(.make(5, all), ["n1": at(5, 7), "n2": at(4, 90), "n3": at(5, 8)])
+        #expect(outcome(longest) == "n3" && !longest.leavesGap)
+        #expect(outcome(plan(.make(5, all), ["n1": at(5, 7), "n2": at(5, 8), "n3": at(5, 8)])) == "n2")
+    }
+
+    @Test mutating func onlyAnIntactCopyVouchesForWritesThatAreNotDurable() {
+        known.restart("n1", "n2", "n3")
+        let view = ShardView.make(5, all, durable: false)
+        #expect(outcome(plan(view, ["n1": at(5, 7), "n2": at(5, 8), "n3": at(5, 6)])) == "n2 recentWrites")
+        #expect(outcome(plan(view, ["n1": at(5, 7), "n2": at(5, 8), "n3": at(5, 6, intact: true)])) == "n2")
+    }
+
+    @Test mutating func witnessedSetsOutweighEntriesThatWereNeverAcknowledged() {
+        known.restart("n1", "n2", "n3")
+        let (view, witness) = (ShardView.make(5, all, durable: false), at(5, 6, intact: true, witnessed: true))
+        #expect(outcome(plan(view, ["n1": at(5, 7), "n2": at(5, 8), "n3": witness])) == "n3")
+        #expect(outcome(plan(.make(6, all, durable: false), ["n1": at(5, 7), "n2": at(6, 1), "n3": witness])) == "n2")
+    }
+
+    @Test mutating func twoOfThreeSufficeOnlyForDurableWrites() {
+        known.restart("n1", "n2")
+        let reports = ["n1": at(5, 7), "n2": at(5, 8)]
+        #expect(outcome(plan(.make(5, all), reports)) == "briefly waits n3" && plan(.make(5, all), reports).leavesGap)
+        #expect(outcome(plan(.make(5, all, durable: false), reports)) == "waits n3")
+        #expect(outcome(plan(.make(5, all), ["n1": at(5, 7), "n2": at(0, 0, mixed: true)])) == "waits n3")
+    }
+
+    @Test mutating func aLoneMemberIsAwaitedUntilAnOperatorGivesItUp() {
+        known.restart("n1", "n2")
+        let (view, reports) = (
+            ShardView.make(6, ["n3"], former: ["n1": 5, "n2": 6]), ["n1": at(4, 9), "n2": at(5, 1)]
+        )
+        #expect(outcome(plan(view, reports)) == "waits n3")
+        #expect(outcome(plan(view, reports, without: ["n3"])) == "n2")
+        #expect(outcome(plan(view, ["n1": at(4, 9)], without: ["n2", "n3"])) == "n1 olderCopy")
+    }
+
+    @Test mutating func aFormerReplicaIsAwaitedWhileItMayHaveMore() {
+        known.restart("n1", "n2")
+        let view = ShardView.make(5, ["n1", "n2"], former: ["n3": 5], durable: false)
+        #expect(outcome(plan(view, ["n1": at(4, 7), "n2": at(4, 8)])) == "waits n3")
+        #expect(outcome(plan(view, ["n1": at(5, 1), "n2": at(4, 8)])) == "n1 recentWrites")
+    }
+
+    @Test mutating func aMixedCopyWinsOnlyIfNoExactOneHasAllWrites() {
+        known.restart("n1", "n2")
+        let reports = ["n1": at(5, 9, mixed: true), "n2": at(5, 3)]
+        let vouched = ShardView.make(6, ["n3"], former: ["n1": 6, "n2": 6])
+        #expect(outcome(plan(vouched, reports, without: ["n3"])) == "n2")
+        let older = ShardView.make(7, ["n3"], former: ["n1": 7, "n2": 6])
+        #expect(outcome(plan(older, reports, without: ["n3"])) == "n1 mixedCopy")
+    }
+
+    @Test mutating func missingVolumesAreAwaitedUnlessADiskVouches() {
+        known.restart("n1", "n2", hasDisk: false)
+        known.restart("n3")
+        let reports = ["n1": at(0, 0), "n2": at(0, 0), "n3": at(4, 2)]
+        #expect(outcome(plan(.make(5, ["n1", "n2"], former: ["n3": 5]), reports)) == "misses n1 and n2")
+        #expect(outcome(plan(.make(5, all), reports)) == "n3")
+    }
+
+    @Test mutating func aDiskFromBeforeTheReplicaJoinedVouchesForNothing() {
+        known.restart("n1", "n2", "n3")
+        var view = ShardView.make(9, all)
+        view.members = all.map { .first($0, joined: 7) }
+        #expect(outcome(plan(view, ["n1": at(5, 7), "n2": at(5, 8), "n3": at(5, 6)])) == "n2 olderCopy")
+    }
+
+    @Test mutating func theAbsentNodeGetsItsTime() {
+        known.restart("n1", "n2")
+        var recovery = ShardRecovery(.make(5, all), of: 1, known)
+        #expect(recovery.advance(known) == ["n1", "n2"] && recovery.advance(known).isEmpty)
+        for name in ["n1", "n2"] {
+            var report = at(5, 7)
+            report.incarnation = known.roster.incarnation(of: name)
+            recovery.take(report, from: name, now: known.now)
+        }
+        var winners: [String?] = []
+        for milliseconds: UInt64 in [0, 29_900, 100] {
+            known.pass(milliseconds, heard: ["n2": []])
+            _ = recovery.advance(known)
+            winners.append(recovery.decision(known)?.node)
+        }
+        #expect(winners == [nil, nil, "n1"])
+        known.restart("n2")
+        #expect(recovery.advance(known) == ["n2"] && recovery.decision(known) == nil, "a new process is asked again")
+    }
+}

@@ -1,0 +1,73 @@
+import KVCore
+import KVSharding
+import Testing
+
+@testable import KVMembership
+
+/// The roles of n1's replica, and the views that it proposes in them.
+@Suite struct ReplicaTests {
+    private var known = Knowledge.ofN1()
+    private var replica = Replica(shard: 1)
+    private let all = ["n1", "n2", "n3"]
+
+    init() { known.pass(1000, heard: ["n2": [], "n3": []]) }
+
+    private var proposal: ShardView? {
+        if case .change(let next) = ViewRules(replica, known).decision { next } else { nil }
+    }
+
+    @Test mutating func theViewDecidesTheRole() {
+        var joining = ShardView.make(3, ["n2", "n3"])
+        joining.joining = [.first("n1")]
+        replica.adopt(joining, known)
+        #expect(replica.joiner?.progress == .waiting(until: .zero))
+        replica.adopt(.make(4, ["n2", "n3", "n1"]), known)
+        #expect(replica.member != nil && !replica.isFirstMember)
+        replica.adopt(.make(5, all), known)
+        #expect(replica.takeover?.since == 5 && replica.primary == nil)
+        replica.completeTakeover()
+        replica.adopt(.make(6, ["n2", "n3", "n1"]), known)
+        replica.completeHandover(in: 5)
+        #expect(replica.owesHandover)
+        replica.adopt(.make(7, ["n2", "n3"]), known)
+        #expect(replica.outsider?.copy == .kept && replica.outsider?.joinAt == known.now + 1000)
+    }
+
+    @Test mutating func aCopyLeavesASourceThatWasDropped() {
+        var sources: [String?] = []
+        for (number, members): (UInt64, [String]) in [(3, ["n2", "n3"]), (4, ["n3", "n2"]), (5, ["n3"])] {
+            var view = ShardView.make(number, members)
+            view.joining = [.first("n1")]
+            replica.adopt(view, known)
+            if number == 3 { replica.joiner?.progress = .copying(source: "n2", id: 1) }
+            sources.append(replica.source)
+        }
+        #expect(sources == ["n2", "n2", nil])
+    }
+
+    /// R18
+    @Test mutating func aRaisedLevelCountsWhenAllHaveFlushed() {
+        replica.adopt(.make(2, all, durable: false), known)
+        known.isDurable = true
+        #expect(ViewRules(replica, known).shouldRaise)
+        replica.primary?.raise = .flushing
+        #expect(proposal == nil && Publication(replica, known, isBeingDropped: false).durableWrites == .all)
+        replica.primary?.raise = .flushed
+        #expect(proposal?.durableWrites == .all)
+    }
+
+    /// R18
+    @Test mutating func aLowerLevelChangesTheViewFirst() throws {
+        known.isDurable = true
+        replica.adopt(.make(2, all), known)
+        let now = known.now
+        replica.primary?.loweredAt = now
+        let lowered = try #require(proposal)
+        replica.adopt(lowered, known)
+        #expect(lowered.durableWrites == .byDefault && !ViewRules(replica, known).shouldRaise)
+        known.pass(60_000, heard: ["n2": [], "n3": []])
+        #expect(ViewRules(replica, known).shouldRaise)
+        known.isDurable = false
+        #expect(proposal?.durableWrites == .onRequest)
+    }
+}
