@@ -6,7 +6,7 @@ groups:
         expr: shardkv_emptied_shards > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} shards began empty on {{ $labels.instance }}: all their nodes had lost the records"
+          summary: "{{ $value }} shards may have lost acknowledged writes, says {{ $labels.instance }}: see shardkv status"
       - alert: ShardKVNodeDown
         expr: up{job="shardkv"} == 0
         for: 1m
