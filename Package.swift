@@ -172,7 +172,10 @@ let package = Package(
         ),
         .unitTests(
             "SimulationTests",
-            ["KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVMembership", "KVNode", "Simulation"]
+            [
+                "KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVMembership", "KVRegistry", "KVNode",
+                "Simulation",
+            ]
         ),
         .unitTests("KVClientTests", ["KVCore", "KVWire", "KVSharding", "KVClient"]),
         .unitTests(

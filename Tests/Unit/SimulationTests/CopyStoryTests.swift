@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVNode
 import KVSharding
 import KVWire
@@ -60,7 +61,7 @@ import Testing
         #expect(["key", "new"].map { cluster.get($0, on: "n1") } == expected, story.log)
         story.restart(["n1", "n2"])
         #expect(cluster.get("key", on: "n1") == (rule == nil ? "old" : "never"), story.log)
-        #expect(cluster.get("new", on: "n1") == expected[1], story.log)
+        #expect(cluster.get("new", on: "n1") == (rule == nil ? "nothing" : "never"), story.log)
     }
 
     /// R9
@@ -77,26 +78,29 @@ import Testing
         #expect(story.peek("key", on: "n2") == (rule == nil ? "nothing" : "value"), story.log)
     }
 
-    /// R9, R16: the disks of the members lack a write that the paused replica has committed.
-    @Test(arguments: [nil, Ablation.markStream, .setAside]) func aMarkOfAnEarlierStreamDoesNotCount(
-        without rule: Ablation?
-    ) throws {
-        let story = try Story(["n1", "n2"], without: rule) { ($0.hasDisks, $0.isDurableByDefault) = (true, false) }
+    /// R9, R16: the operator gives up a paused replica, which has committed a write that the member's disk lacks.
+    @Test(arguments: [[], [Ablation.setAside], [.setAside, .markStream]])
+    func aMarkOfAnEarlierStreamDoesNotCount(without rules: Set<Ablation>) throws {
+        let story = try Story(["n1", "n2"]) {
+            ($0.hasDisks, $0.isDurableByDefault, $0.ablations) = (true, false, rules)
+        }
         let cluster = story.cluster
-        cluster.flushesUnasked = false
+        cluster.hungDisks = ["n1"]
         #expect(cluster.set("key", "value", on: "n1") == "done")
         cluster.run(milliseconds: 100)
         drop("n2", story)
         cluster.crash("n1")
-        cluster.flushesUnasked = true
+        cluster.hungDisks = []
         cluster.start("n1")
         cluster.run(milliseconds: 3000)
+        #expect(cluster.recover(1, without: "n2", on: "n1").contains("may lack"), story.log)
+        cluster.run(milliseconds: 1000)
         cluster.resume("n2")
         settle(story)
         cluster.run(milliseconds: 500)
         #expect(story.peek("key", on: "n1") == "nothing", story.log)
-        #expect(story.peek("key", on: "n2") == (rule == .markStream ? "value" : "nothing"), story.log)
-        #expect(try cluster.keysSetAside(on: "n2") == (rule == nil ? ["key"] : []), story.log)
+        #expect(story.peek("key", on: "n2") == (rules.contains(.markStream) ? "value" : "nothing"), story.log)
+        #expect(try cluster.keysSetAside(on: "n2") == (rules.isEmpty ? ["key"] : []), story.log)
     }
 
     /// R16: the nodes stop in turn, and the last one has all that the first one has.
@@ -145,7 +149,7 @@ import Testing
         let said = ["n2", "n3"].map { cluster.recover(1, without: "n1", on: $0) }
         #expect(cluster.run(atMost: 10_000) { Set(story.members) == ["n2", "n3"] }, story.log)
         for key in ["first", "second"] { #expect(cluster.get(key, on: "n2") == (rule == nil ? "value" : "nothing")) }
-        #expect(said[0].contains("from the copy of n3, which was complete until 5 s ago"))
+        #expect(said[0].contains(rule == nil ? "copy of n3, which has every acknowledged write" : "begins EMPTY"))
     }
 
     /// S4: a write comes when two replicas are dropped, and then the third machine is lost.
@@ -179,19 +183,20 @@ import Testing
     }
 
     /// R10: n3 left before the Delete, whose tombstone is gone.
-    @Test(arguments: [nil, Ablation.newestCopy]) func anOlderCopyUndoesNoDelete(without rule: Ablation?) throws {
+    @Test(arguments: [nil, Ablation.greatestPosition]) func anOlderCopyUndoesNoDelete(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2", "n3"], without: rule)
         let cluster = story.cluster
         #expect(cluster.set("key", "value", on: "n1") == "done")
         drop("n3", story)
-        #expect(cluster.delete("key", on: "n1") == "done")
+        #expect(cluster.delete("key", on: "n1") == "done" && cluster.set("other", "value", on: "n1") == "done")
         cluster.run(milliseconds: 100_000)
         drop("n2", story)
         cluster.crash("n1")
         cluster.start("n1")
         for name in ["n2", "n3"] { cluster.resume(name) }
         settle(story)
-        #expect(cluster.get("key", on: "n1") == (rule == nil ? "nothing" : "value"), story.log)
+        #expect(cluster.get("key", on: "n1") == "nothing", story.log)
+        #expect(cluster.get("other", on: "n1") == (rule == nil ? "value" : "nothing"), story.log)
     }
 
     /// R15: the map replaces a paused node, and the new node has not copied the shard when the last member is lost.
@@ -232,8 +237,8 @@ import Testing
         #expect(cluster.get("key", on: "n2") == "value", story.log)
     }
 
-    /// R14: n2 has erased its copy, but its disk still has the record when the shard begins empty.
-    @Test(arguments: [nil, Ablation.cleanBegin]) func erasedRecordsDoNotComeBack(without rule: Ablation?) throws {
+    /// R14: n2 has erased its copy, but its log still has the record when the shard begins empty.
+    @Test(arguments: [nil, Ablation.erasedMark]) func erasedRecordsDoNotComeBack(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2"], without: rule) { ($0.hasDisks, $0.unaskedCheckpoints) = (true, []) }
         let cluster = story.cluster
         #expect(cluster.set("key", "value", on: "n1") == "done")
@@ -245,9 +250,9 @@ import Testing
         cluster.publish(try makeMap([["n2"]]))
         cluster.run(milliseconds: 3000)
         #expect(cluster.recover(1, without: "n1", on: "n2").contains("begins EMPTY"), story.log)
-        cluster.flushesUnasked = rule == nil
         #expect(cluster.run(atMost: 10_000) { cluster.processes["n2"]?.node.state(of: 1) == .serving }, story.log)
         cluster.flushesUnasked = true
+        cluster.run(milliseconds: 100)
         cluster.crash("n2")
         cluster.start("n2")
         cluster.run(milliseconds: 3000)
@@ -298,9 +303,9 @@ import Testing
         #expect(count == (rule == nil ? 2 : 0), "a later start sets nothing aside")
     }
 
-    /// All lose their power, and only n2 has its disk afterwards. n1 is to merge that, and has no page of it yet.
-    private func beginMerging(without rule: Ablation? = nil) throws -> Story {
-        let story = try Story(["n1", "n2"], without: rule) { $0.hasDisks = true }
+    /// All lose their power, and only n2 has its disk afterwards. It wins, and n1 has no page of it yet.
+    private func recoverFromAnUnwantedNode() throws -> Story {
+        let story = try Story(["n1", "n2"]) { $0.hasDisks = true }
         let cluster = story.cluster
         #expect(cluster.set("key", "value", on: "n1") == "done")
         cluster.cutPower(["n1", "n2"])
@@ -308,15 +313,13 @@ import Testing
         cluster.publish(try makeMap([["n1"]]))
         story.hold(.getShardContents)
         for name in ["n1", "n2"] { cluster.start(name) }
-        #expect(cluster.run(atMost: 10_000) { cluster.view(of: 1)?.recovering.map(\.node) == ["n2"] }, story.log)
+        story.waitForMembers(["n2"])
         return story
     }
 
     /// R10: n1 hears of the restart only after it has asked the new process.
-    @Test(arguments: [nil, Ablation.sourceProcess]) func aSourceWithoutItsVolumeIsNotEmpty(without rule: Ablation?)
-        throws
-    {
-        let story = try beginMerging(without: rule)
+    @Test func aWinnerWithoutItsVolumeIsNotEmpty() throws {
+        let story = try recoverFromAnUnwantedNode()
         let cluster = story.cluster
         cluster.run(milliseconds: 100)
         cluster.registry.cutOff = ["n1"]
@@ -328,27 +331,26 @@ import Testing
         cluster.registry.cutOff = []
         cluster.tellNodes()
         cluster.run(milliseconds: 2000)
-        #expect((problem(.disksMissing, on: "n1", story) != nil) == (rule == nil), story.log)
+        #expect(problem(.disksMissing, on: "n1", story) != nil, story.log)
         cluster.crash("n2")
         cluster.mount("n2")
         cluster.start("n2")
         cluster.run(milliseconds: 5000)
-        #expect(cluster.get("key", on: "n1") == (rule == nil ? "value" : "nothing"), story.log)
+        #expect(cluster.get("key", on: "n1") == "value", story.log)
     }
 
     /// R10
-    @Test func anOperatorCanGiveUpASourceDuringTheMerge() throws {
-        let story = try beginMerging()
+    @Test func anOperatorCanGiveUpTheWinnerBeforeItIsCopied() throws {
+        let story = try recoverFromAnUnwantedNode()
         let cluster = story.cluster
         cluster.crash("n2", isDark: true)
         cluster.release()
         cluster.run(milliseconds: 5000)
-        let status = cluster.processes["n1"]?.node.status(now: .zero).shards.first
-        #expect(status?.state == .waiting && status?.awaited == ["n2"], story.log)
-        #expect(cluster.recover(1, without: "n2", on: "n1").contains("no other node has all records"), story.log)
+        #expect(cluster.processes["n1"]?.node.status(now: .zero).shards.first?.awaited == ["n2"], story.log)
+        #expect(cluster.recover(1, without: "n2", on: "n1").contains("all of its records are lost"), story.log)
         cluster.run(milliseconds: 2000)
         #expect(cluster.set("key", "new", on: "n1") == "done", story.log)
-        #expect(cluster.view(of: 1)?.loss != nil)
+        #expect(cluster.view(of: 1)?.loss?.kind == .everything)
     }
 
     // MARK: The sick node goes

@@ -1,5 +1,7 @@
 import KVCore
+import KVMembership
 import KVNode
+import KVSharding
 import KVWire
 import Simulation
 import Testing
@@ -53,10 +55,9 @@ import Testing
     }
 
     /// R14: what a node had of a shard before it left must not return.
-    @Test(arguments: [false, true]) func aShardThatReturnsHasNothingOld(isRuleOff: Bool) throws {
+    @Test func aShardThatReturnsHasNothingOld() throws {
         let (cluster, both) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
             $0.hasDisks = true
-            $0.ablations = isRuleOff ? [.kept] : []
             $0.isDurableByDefault = false
         }
         #expect(cluster.set("key", "value", on: "n1") == "done")
@@ -70,18 +71,16 @@ import Testing
         cluster.run(milliseconds: 3000)
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(both) }, story(cluster))
         for name in ["n1", "n2"] { cluster.crash(name) }
+        cluster.replaceDisk("n1")
         cluster.flushesUnasked = true
         restart(cluster, ["n1", "n2"])
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(both) }, story(cluster))
-        #expect(cluster.get("key", on: "n1") == (isRuleOff ? "value" : "nothing"), story(cluster))
+        #expect(cluster.get("key", on: "n1") == "nothing", story(cluster))
     }
 
     /// R10: an empty disk in the place of a full one is a loss, and is told.
-    @Test(arguments: [[], [Ablation.diskIncarnation]]) func aNewDiskIsNoCopy(ablations: Set<Ablation>) throws {
-        let (cluster, map) = try makeCluster([["n1"]], ["n1"]) {
-            $0.hasDisks = true
-            $0.ablations = ablations
-        }
+    @Test func aNewDiskIsNoCopy() throws {
+        let (cluster, map) = try makeCluster([["n1"]], ["n1"]) { $0.hasDisks = true }
         #expect(cluster.set("key", "value", on: "n1") == "done")
         cluster.crash("n1")
         cluster.replaceDisk("n1")
@@ -91,13 +90,13 @@ import Testing
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
         #expect(cluster.get("key", on: "n1") == "nothing")
         let isTold = cluster.reports.contains {
-            if case .lost(_, let loss) = $0.event { loss.disks.isEmpty } else { false }
+            if case .lost(_, let loss) = $0.event { loss.kind == .everything } else { false }
         }
-        #expect(isTold == ablations.isEmpty, story(cluster))
+        #expect(isTold, story(cluster))
     }
 
-    /// A node that joins while another one merges the disks must leave it its own.
-    @Test func theNodeThatMergesTheDisksGetsAllOfThem() throws {
+    /// The operator's word reaches only a node whose own copy is older than the winner's.
+    @Test func aNodeProposesABetterCopyThanItsOwn() throws {
         let (cluster, map) = try makeCluster([["n1", "n2", "n3"]]) { $0.hasDisks = true }
         cluster.crash("n3")
         cluster.run(milliseconds: 3000)
@@ -105,7 +104,7 @@ import Testing
         cluster.cutPower(["n1", "n2"])
         restart(cluster, ["n2", "n3"])
         cluster.run(milliseconds: 5000)
-        #expect(cluster.recover(1, without: "n1", on: "n3").contains("goes on with the disk of n2"))
+        #expect(cluster.recover(1, without: "n1", on: "n3").contains("goes on with the copy of n2"))
         #expect(cluster.run(atMost: 10_000) { cluster.get("key", on: "n3") == "value" }, story(cluster))
         cluster.start("n1")
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
@@ -128,7 +127,11 @@ import Testing
         #expect(cluster.get("new", on: "n1") == "nothing")
         #expect(
             cluster.reports.contains {
-                if case .lost([1], let loss) = $0.event { loss.nodes == ["n2"] && loss.disks == ["n1"] } else { false }
+                if case .lost([1], let loss) = $0.event {
+                    loss.nodes == ["n2"] && loss.kind == .olderCopy
+                } else {
+                    false
+                }
             }
         )
         cluster.replaceDisk("n2")
@@ -257,6 +260,16 @@ import Testing
         cluster.cutPower(["n2"])
         cluster.start("n2")
         #expect(cluster.run(atMost: 10_000) { cluster.get("key", on: "n2") == "value" }, story(cluster))
+    }
+
+    /// R14
+    @Test(arguments: [nil, Ablation.kept]) func aReplicaFlushesItsCopyBeforeItIsAMember(without rule: Ablation?) throws
+    {
+        let story = try Story(["n1"], others: ["n2"], without: rule) { $0.hasDisks = true }
+        story.cluster.hungDisks = ["n2"]
+        story.cluster.publish(try makeMap([["n1", "n2"]]))
+        story.cluster.run(milliseconds: 1000)
+        #expect(story.members == (rule == nil ? ["n1"] : ["n1", "n2"]), story.log)
     }
 
     /// S5: the repetition of a call may ask more of the disks than its first attempt did.

@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVNode
 import KVSharding
 import KVWire

@@ -73,7 +73,6 @@ extension SimulatedCluster {
     func recover(_ shard: Int, without node: String, on name: String) -> String {
         var outcome: String?
         let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
-        recoveries[shard, default: 0] += 1
         send(request, from: name, to: name, timeoutMilliseconds: 1000) { result in
             switch result {
             case .success(let response): outcome = response.text

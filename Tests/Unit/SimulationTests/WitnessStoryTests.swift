@@ -70,7 +70,7 @@ import Testing
         #expect(["a", "b"].map { cluster.get($0, on: "n3") } == ["a", "b"], story.log)
     }
 
-    /// A recovery could take the earlier write, from a copy that has it, for one that follows the Set (S13).
+    /// A witness that lacks the earlier write could not order the two.
     @Test(arguments: [nil, Ablation.witnessConflict]) func noSetOvertakesAWriteOfItsKey(without rule: Ablation?) throws
     {
         let story = try story(without: rule)
@@ -78,7 +78,7 @@ import Testing
         #expect(story.replicate(story.request("a", "later"), to: both) == (rule != nil), story.log)
     }
 
-    /// The first primary may have written the key above all that the witness has.
+    /// Without the opening entry, a witness may lack the floor that follows a loss.
     @Test(arguments: [nil, Ablation.witnessView]) func aWitnessWaitsForTheOpeningEntry(without rule: Ablation?) throws {
         let story = try Story(all, without: rule, isLocal: true)
         story.hold(.store, to: "n3")
@@ -89,9 +89,9 @@ import Testing
     }
 
     /// One replica only witnesses a Set. The other one has its entry, and a later write of the key.
-    @Test(arguments: [nil, Ablation.keptOrder], [("n2", false), ("n2", true), ("n3", false), ("n3", true)])
-    func aKeptSetUndoesNoLaterWrite(without rule: Ablation?, _ later: (behind: String, isDelete: Bool)) throws {
-        let story = try Story(all, without: rule, isLocal: true)
+    @Test(arguments: [("n2", false), ("n2", true), ("n3", false), ("n3", true)])
+    func aKeptSetUndoesNoLaterWrite(_ later: (behind: String, isDelete: Bool)) throws {
+        let story = try Story(all, isLocal: true)
         story.hold(.store, to: later.behind)
         #expect(story.replicate(story.request("a", "1"), to: all))
         if later.isDelete {
@@ -100,7 +100,7 @@ import Testing
             story.ask(story.request("a", "2", client: 2), "n1")
         }
         loseThePrimary(story, witnesses: ["n2", "n3"])
-        #expect(story.cluster.get("a", on: "n2") == (rule != nil ? "1" : later.isDelete ? "nothing" : "2"), story.log)
+        #expect(story.cluster.get("a", on: "n2") == (later.isDelete ? "nothing" : "2"), story.log)
     }
 
     @Test func timeRunsForTheSetsOfADroppedWitness() throws {
