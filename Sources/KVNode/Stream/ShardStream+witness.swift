@@ -97,9 +97,12 @@ extension ShardStream {
     }
 
     /// S13: the replica begins a stream with its kept copy, so it witnesses again what it witnessed with that copy.
-    mutating func witnessAgain(_ sets: [KeptSet], _ context: StreamContext) {
+    /// - Parameter position: the copy's. A mixed copy also has later records, and a Set must not replace those.
+    mutating func witnessAgain(_ sets: [KeptSet], after position: Version, _ context: StreamContext) {
         for set in sets {
             let hash = set.request.key.withUnsafeBytes { settings.pool.hash($0) }
+            let stored = set.request.key.withUnsafeBytes { store?.version(of: $0, hash: hash) }
+            if let stored, stored > position { continue }
             let request = set.request(at: context.now)
             witnessed.sets.append(.init(request: request, hash: hash, takenAt: context.now, passAt: .max))
             gate.pointee.hasWitnessed.store(true, ordering: .sequentiallyConsistent)

@@ -224,8 +224,7 @@ struct ShardStream: ~Copyable {
         if next.role.isMember || next.isFirstMember {
             if last.view < next.streamStart {
                 begin(in: next.streamStart)
-                // A mixed copy may have later writes of the same keys.
-                if !startPosition.isMixed { witnessAgain(mark?.sets ?? [], context) }
+                witnessAgain(mark?.sets ?? [], after: startPosition.version, context)
             }
             mark = nil
             complete()
