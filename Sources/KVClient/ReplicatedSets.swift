@@ -4,8 +4,8 @@ internal import Synchronization
 /// Decides which Sets a replicating client sends to all replicas at once (S10).
 ///
 /// A durable write waits for the disks, which only the primary can do. When a replica declines a Set because the
-/// cluster's level is durable, later Sets go straight to the primary. One is offered now and then, because the level may
-/// have been lowered.
+/// cluster's level is durable, later Sets go straight to the primary. One is offered now and then, because the level
+/// may have been lowered.
 final class ReplicatedSets: Sendable {
     /// The time between two offers to a durable cluster, in milliseconds.
     static let probeMilliseconds: UInt64 = 10_000

@@ -50,7 +50,8 @@ package struct ReplicationCoordinator: Sendable {
 
     /// The greatest revision of all entries that this process has seen (R12).
     package private(set) var registryRevision: UInt64 = 0
-    /// The registry's keys whose newest values cannot be read, and why. The node neither changes nor reads such a shard.
+    /// The registry's keys whose newest values cannot be read, and why. The node neither changes nor reads such a
+    /// shard.
     package private(set) var unreadableValues: [String: (revision: UInt64, reason: String)] = [:]
     /// Counts the changes of views.
     private var changeCount: UInt64 = 0

@@ -50,7 +50,8 @@ extension RecordArchive {
 
     private static let batchBytes = 1 << 20
 
-    /// - Parameter indexLimit: the most records whose versions are in memory at a time. The default takes about 100 MiB.
+    /// - Parameter indexLimit: the most records whose versions are in memory at a time. The default takes about 100
+    ///   MiB.
     func batches(_ survey: Survey, indexLimit: Int = 1_500_000) -> Batches {
         let (stream, continuation) = AsyncStream.makeStream(of: Result<Batch, CommandFailure>.self)
         let demand = DispatchSemaphore(value: 0)

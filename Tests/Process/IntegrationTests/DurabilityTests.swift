@@ -120,7 +120,8 @@ extension ProcessTests {
 
         /// A limit on the size of files makes every write to them fail, as a full disk does.
         @Test func aFullDiskRefusesDurableWritesOnly() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], keepsData: true)
+            let logged = ["--durability", "logged"]
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], options: logged, keepsData: true)
             try await cluster.waitReady()
             func limit(_ size: String) async throws {
                 let pid = "\(cluster.server("n1").identifier)"
@@ -193,13 +194,11 @@ extension ProcessTests {
         }
 
         @Test func aDirectoryForgetsTheShardsThatHaveMovedAway() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1]], keepsData: true)
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1]], options: ["--log-level=debug"], keepsData: true)
             try await cluster.waitReady()
             #expect(try await cluster.set("k", "v", "--durability=durable").exitCode == 0)
             try cluster.writeMap([[2]])
-            try await eventually("the log before the move does not count") {
-                try !String(contentsOfFile: cluster.dataPath("n1") + "/manifest", encoding: .utf8).contains("from 4096")
-            }
+            try await eventually("n1 has left") { cluster.server("n1").errors.contains("shard 1: left") }
             try await cluster.stopAll(SIGTERM)
             try cluster.start("n2")
             try await eventually("n2 serves") { try await cluster.get("k").text == "v" }

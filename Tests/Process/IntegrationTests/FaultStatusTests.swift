@@ -87,14 +87,12 @@ extension ProcessTests {
         }
 
         @Test func aShardWaitsForTheRecordsOfADisk() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
-            func start(_ node: String) throws {
-                try cluster.start(node, options: ["--data-dir", "\(cluster.directory.path)/\(node)"])
-            }
-            for node in cluster.nodes { try start(node) }
+            // At `durable` the shard would go on by itself.
+            let logged = ["--durability", "logged"]
+            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], options: logged, keepsData: true)
             try await cluster.waitReady()
-            for node in cluster.nodes { try await kill(node, of: cluster) }
-            try start("n2")
+            try await cluster.stopAll(SIGKILL)
+            try cluster.start("n2")
             try await expect(cluster, "shard 1: waiting for n1", "shardkv recover --without n1")
         }
 

@@ -74,7 +74,7 @@ extension ProcessTests {
             try cluster.start("n1", options: ["--max-memory", "16MiB"])
             try await cluster.waitReady()
             let value = String(repeating: "v", count: 100_000)
-            let replies = try await cluster.shell((0..<90).map { "set key\($0) \(value)" })
+            let replies = try await cluster.shell((0..<200).map { "set key\($0) \(value)" })
             try #require(replies.first == "OK" && replies.last != "OK")
             try await cluster.stopAll(SIGTERM)
 

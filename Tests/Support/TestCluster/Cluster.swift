@@ -338,7 +338,8 @@ package final class Cluster: Sendable {
     /// The cluster's status as JSON.
     package func status() async throws -> String { try await run("status", "--json").text }
 
-    /// Runs lines of `shardkv shell`, and returns the lines that it printed. Its exit code must tell whether one failed.
+    /// Runs lines of `shardkv shell`, and returns the lines that it printed. Its exit code must tell whether one
+    /// failed.
     package func shell(_ commands: [String], _ more: String...) async throws -> [String] {
         let input = Array((commands.joined(separator: "\n") + "\n").utf8)
         let result = try await command(["shell"] + more, input: input).finish()

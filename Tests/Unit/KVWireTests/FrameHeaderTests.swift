@@ -80,7 +80,7 @@ struct FrameHeaderTests {
                 #expect(frame.error == error)
             }
         }
-        #expect(StatusCode.allCases.map(\.rawValue) == Array(0...17))
+        #expect(StatusCode.allCases.map(\.rawValue) == Array(0...16))
         #expect(Reason.allCases.map(\.rawValue) == [0, 1, 2, 3, 5, 6, 8, 9, 10, 11, 12, 13, 14])
     }
 
@@ -109,7 +109,7 @@ struct MethodTests {
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))
-        let numbers = Array(0...16) + Array(0x100...0x104) as [UInt16]
+        let numbers = Array(0...17) + Array(0x100...0x105) as [UInt16]
         #expect(Method.all.map(\.method.rawValue) == numbers)
     }
 }

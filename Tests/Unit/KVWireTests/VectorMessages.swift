@@ -158,6 +158,7 @@ enum VectorMessages {
         "HeartbeatRequest": HeartbeatRequest.self, "HeartbeatResponse": HeartbeatResponse.self,
         "StoreRequest": StoreRequest.self, "StoreResponse": StoreResponse.self,
         "GatherRequest": GatherRequest.self, "GatherResponse": GatherResponse.self,
+        "GetPositionsRequest": GetPositionsRequest.self, "GetPositionsResponse": GetPositionsResponse.self,
     ]
 
     /// Further messages of which the vectors set all fields.

@@ -182,21 +182,22 @@ import Testing
         #expect(story.cluster.get("key", on: "n1") == "value")
     }
 
-    /// R10: n3 left before the Delete, whose tombstone is gone.
+    /// R10: n2 left before the Delete, whose tombstone is gone.
     @Test(arguments: [nil, Ablation.greatestPosition]) func anOlderCopyUndoesNoDelete(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2", "n3"], without: rule)
         let cluster = story.cluster
         #expect(cluster.set("key", "value", on: "n1") == "done")
-        drop("n3", story)
+        drop("n2", story)
         #expect(cluster.delete("key", on: "n1") == "done" && cluster.set("other", "value", on: "n1") == "done")
         cluster.run(milliseconds: 100_000)
-        drop("n2", story)
+        drop("n3", story)
         cluster.crash("n1")
-        cluster.start("n1")
         for name in ["n2", "n3"] { cluster.resume(name) }
+        cluster.run(milliseconds: 2000)
+        cluster.start("n1")
         settle(story)
-        #expect(cluster.get("key", on: "n1") == "nothing", story.log)
-        #expect(cluster.get("other", on: "n1") == (rule == nil ? "value" : "nothing"), story.log)
+        let values = ["key", "other"].map { cluster.get($0, on: "n1") }
+        #expect((values == ["nothing", "value"]) == (rule == nil), story.log)
     }
 
     /// R15: the map replaces a paused node, and the new node has not copied the shard when the last member is lost.
@@ -347,10 +348,10 @@ import Testing
         cluster.release()
         cluster.run(milliseconds: 5000)
         #expect(cluster.processes["n1"]?.node.status(now: .zero).shards.first?.awaited == ["n2"], story.log)
-        #expect(cluster.recover(1, without: "n2", on: "n1").contains("all of its records are lost"), story.log)
+        #expect(cluster.recover(1, without: "n2", on: "n1").contains("what it lacks is lost"), story.log)
         cluster.run(milliseconds: 2000)
         #expect(cluster.set("key", "new", on: "n1") == "done", story.log)
-        #expect(cluster.view(of: 1)?.loss?.kind == .everything)
+        #expect(cluster.view(of: 1)?.loss?.kind == .mixedCopy)
     }
 
     // MARK: The sick node goes

@@ -198,25 +198,27 @@ import Testing
         #expect((isDone && cluster.get("a", on: "n2") == "nothing") == (rule != nil), story.log)
     }
 
-    /// A primary that is cut off logs a Delete, and dies. It joins again, and then the power fails.
-    @Test(arguments: [nil, Ablation.suspects]) func aDeleteThatNeverHappenedStaysUndone(without rule: Ablation?) throws
-    {
+    /// A primary that is cut off logs a Delete and a Set, and dies. It joins again, and then the power fails.
+    @Test(arguments: [nil, Ablation.suspects]) func writesThatNeverHappenedStayUndone(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2"], without: rule) { ($0.hasDisks, $0.unaskedCheckpoints) = (true, []) }
         let cluster = story.cluster
         #expect(cluster.set("key", "first", on: "n1") == "done")
         cluster.run(milliseconds: 12_000)
         story.isolate("n1")
         let delete = story.ask(DeleteRequest(key: Array("key".utf8)), "n1")
+        let set = story.ask(story.request("ghost", "1"), "n1")
         cluster.run(milliseconds: 2500)
-        #expect(delete.response == nil && story.members == ["n2"])
+        #expect(delete.response == nil && set.response == nil && story.members == ["n2"])
         cluster.crash("n1")
         cluster.mendAll()
         cluster.registry.cutOff = []
         story.restart(["n1"])
         cluster.run(milliseconds: 5000)
-        let before = ["n1", "n2"].map { cluster.get("key", on: $0) }
+        func values() -> Set<[String]> {
+            Set(["n1", "n2"].map { name in ["key", "ghost"].map { cluster.get($0, on: name) } })
+        }
+        #expect(values() == [["first", "nothing"]], story.log)
         story.restart(["n1", "n2"])
-        let after = ["n1", "n2"].map { cluster.get("key", on: $0) }
-        #expect((Set(before + after) == ["first"]) == (rule == nil), story.log)
+        #expect((values() == [["first", "nothing"]]) == (rule == nil), story.log)
     }
 }
