@@ -117,6 +117,7 @@ def replace_a_machine(drill: Drill) -> None:
     new = cluster.add_node("n4")
     cluster.start("n4")
     drill.wait_until_loaded(new)
+    eventually("the map has n4", lambda: '"n4"' in cluster.run("shardmap", "get"), drill.options.patience)
     cluster.run("node", "remove", "n2")
 
 
