@@ -131,7 +131,7 @@ struct LogWriter: Sendable {
     /// Closes the log. That counts as clean only if no record is missing.
     mutating func close(_ appenders: [LogAppender]) throws(DiskError) {
         try flush(appenders)
-        segment?.giveBackRoom()
+        let last = segment
         closeSegment()
         catalog.manifest.isClosed = !signals.hasGap
         do {
@@ -140,6 +140,7 @@ struct LogWriter: Sendable {
             catalog.manifest.isClosed = false
             throw error
         }
+        last?.giveBackRoom()
     }
 
     // MARK: State

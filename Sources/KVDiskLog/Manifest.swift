@@ -1,8 +1,8 @@
 import CLinux
 
 /// Which files hold a node's records: the one place that says so. A text, replaced as a whole with each change.
-struct Manifest: Sendable, Equatable {
-    struct File: Sendable, Equatable {
+struct Manifest: Sendable {
+    struct File: Sendable {
         var kind: SegmentKind
         var number: UInt64
         /// `SegmentHeader.id`
@@ -11,6 +11,8 @@ struct Manifest: Sendable, Equatable {
         var start = SegmentHeader.size
         /// What counts of the file, in bytes; nil = it was still being written, and its frames tell.
         var end: Int?
+        /// The size of a file that is still being written. It never shrinks before the manifest has its `end`.
+        var room = 0
         /// A log file that began after dropped records. The text omits it until its checkpoint is installed.
         var isProvisional = false
 
@@ -45,7 +47,7 @@ struct Manifest: Sendable, Equatable {
 
             """
         for file in files where !file.isProvisional {
-            let end = file.end.map { "\($0)" } ?? "-"
+            let end = file.end.map { "\($0)" } ?? "- of \(file.room)"
             text += "\(file.kind.name) \(file.number) id \(Self.hex(file.id)) from \(file.start) to \(end)\n"
         }
         return text + "crc32c \(Self.hex(Self.checksum(text)))\n"
@@ -94,12 +96,16 @@ struct Manifest: Sendable, Equatable {
 extension Manifest.File {
     fileprivate init?(line: Substring) {
         let words = line.split(separator: " ")
-        guard words.count == 8, let kind = [SegmentKind.checkpoint, .log].first(where: { $0.name == words[0] }),
+        guard words.count >= 8, let kind = [SegmentKind.checkpoint, .log].first(where: { $0.name == words[0] }),
             let number = UInt64(words[1]), let id = UInt64(words[3], radix: 16), let start = Int(words[5])
         else { return nil }
-        let end = Int(words[7])
-        if end == nil && words[7] != "-" { return nil }
-        self.init(kind: kind, number: number, id: id, start: start, end: end)
+        self.init(kind: kind, number: number, id: id, start: start)
+        if words.count == 8, let end = Int(words[7]) {
+            self.end = end
+        } else {
+            guard words.count == 10, words[7] == "-", let room = Int(words[9]) else { return nil }
+            self.room = room
+        }
     }
 }
 

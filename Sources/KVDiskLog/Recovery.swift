@@ -76,6 +76,9 @@ package final class Recovery: Sendable {
             if reader.header() != file.header(of: manifest.identity) {
                 faults.append(.damaged(file: file.name, bytes: 0..<SegmentHeader.size))
             }
+            // Without this, a file that has lost its end would look like one in which less was written.
+            let size = try opened.size()
+            if file.end == nil, size < file.room { faults.append(.truncated(file: file.name, bytes: size)) }
             let result = reader.read(body)
             faults += result.damaged.map { .damaged(file: file.name, bytes: $0) }
             outcome = result
@@ -132,17 +135,16 @@ package final class Recovery: Sendable {
             manifest.isClosed = false
             if !state.faults.isEmpty { manifest.isDamaged = true }
             for (index, outcome) in state.outcomes.enumerated() {
-                guard let outcome else { continue }
-                if manifest.files[index].end == nil {
-                    // Remove writes that a power cut tore, and release unused space.
-                    try? disk.open(manifest.files[index].name, room: 0).truncate(to: outcome.end)
-                }
-                manifest.files[index].end = outcome.end
+                if let outcome { manifest.files[index].end = outcome.end }
             }
         }
         var catalog = Catalog(disk: disk, configuration, manifest: manifest, names: names)
         // Write the manifest before the first segment, which could not be identified without it.
         try catalog.commit()
+        // Remove writes that a power cut tore, and release unused space.
+        for (old, new) in zip(self.manifest.files, manifest.files) where old.end == nil {
+            if let end = new.end { try? disk.open(new.name, room: 0).truncate(to: end) }
+        }
         let notes = LogNotes(state.withLock { $0.notes })
         let signals = LogSignals(
             maxBufferedBytes: configuration.maxBufferedBytes,

@@ -7,6 +7,8 @@ package enum LogFault: Sendable, Hashable, CustomStringConvertible {
     /// A file that the manifest names.
     case unreadable(DiskError)
     case damaged(file: String, bytes: Range<Int>)
+    /// The file that was being written is shorter than the space that it was given.
+    case truncated(file: String, bytes: Int)
 
     package var description: String {
         switch self {
@@ -15,6 +17,7 @@ package enum LogFault: Sendable, Hashable, CustomStringConvertible {
         case .unreadable(let error): "\(error)"
         case .damaged(let name, let bytes):
             "\(name): damaged from byte \(bytes.lowerBound) to \(bytes.upperBound)"
+        case .truncated(let name, let bytes): "\(name): truncated at byte \(bytes)"
         }
     }
 }

@@ -19,7 +19,7 @@ struct Segment: Sendable {
     /// As the manifest names it.
     /// - Parameter isSealed: whether nothing will be added.
     func entry(isSealed: Bool) -> Manifest.File {
-        Manifest.File(kind: header.kind, number: header.number, id: header.id, end: isSealed ? end : nil)
+        Manifest.File(kind: header.kind, number: header.number, id: header.id, end: isSealed ? end : nil, room: room)
     }
 
     var name: String { Self.name(header.kind, header.number) }

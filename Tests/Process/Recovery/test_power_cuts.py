@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -95,6 +96,20 @@ def test_two_of_three_wait_at_logged() -> None:
         site.cluster.start("n1")
         site.cluster.wait_ready(90)
         assert b"refused" not in read_all(site.cluster, "n1", KEYS)
+
+
+def test_logs_that_have_lost_their_ends_do_not_count_as_whole_disks() -> None:
+    with filled_site() as site:
+        site.cut_power(*ALL)
+        for name in ("n2", "n3"):
+            logs = site.cluster.nodes[name].data.glob("log-*")
+            os.truncate(max(logs, key=lambda path: int(path.name[4:])), 8192)
+        site.cluster.start("n2", "n3")
+        site.expect_to_wait_for("n1", "n2", "n3")
+        site.cluster.start("n1")
+        site.cluster.wait_ready(90)
+        site.expect(b"before", *ALL)
+        assert site.cluster.problems("records_lost") == []
 
 
 def test_two_of_three_wait_for_a_lone_member() -> None:

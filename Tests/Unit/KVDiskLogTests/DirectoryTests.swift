@@ -52,6 +52,17 @@ import Testing
         #expect(refusal(identity: .test) == .noManifest, "there are records")
     }
 
+    /// The frames that are left are whole, so only the file's size tells.
+    @Test func aTruncatedLogIsDamage() throws {
+        let log = try Loaded(disk).recovery.start(now: 0)
+        log.makeAppender().append(Row("k", "v", at: 1))
+        log.flush(now: 0)
+        #expect(try Loaded(disk).faults.isEmpty)
+        let file = try #require(try disk.names().first { $0.hasPrefix("log") })
+        disk.replace(file, with: Array(try #require(disk.contents(of: file)).prefix(4096)))
+        #expect(try Loaded(disk).faults.map { "\($0)" } == ["\(file): truncated at byte 4096"])
+    }
+
     @Test func aMissingFileIsReported() throws {
         let log = try Loaded(disk).recovery.start(now: 0)
         log.makeAppender().append(Row("k", "v", at: 1))
