@@ -130,6 +130,9 @@ struct RestoreCommand: AsyncParsableCommand {
             options.timeout = options.writeTimeout(valueBytes: record.value.count) * factor
             do throws(ShardKVError) {
                 return try await Self.set(record, KeyValueAccess(client, options), if: ifAbsent ? .absent : .none)
+            } catch  where error.code == .invalidArgument {
+                let key = String(decoding: Quoting.quoted(Array(record.key.prefix(100))), as: UTF8.self)
+                throw CommandFailure("key \(key): \(error.message); shardkv settings shows and raises the size limits")
             } catch { throw CommandFailure(error) }
         }
         transfer.advance(records: 1, bytes: record.key.count + record.value.count)

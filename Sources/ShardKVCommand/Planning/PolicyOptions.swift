@@ -108,7 +108,7 @@ extension ClusterRecord {
         guard count < policy.replicas else { return }
         throw CommandFailure(
             "\(count) node\(count == 1 ? "" : "s") cannot hold \(policy.replicas) replicas of a shard: "
-                + "start another node first, or choose fewer replicas"
+                + "start another node first and wait until shardkv status lists it, or choose fewer replicas"
         )
     }
 }
