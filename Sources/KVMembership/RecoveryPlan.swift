@@ -100,7 +100,7 @@ struct RecoveryPlan: Sendable {
     )
         -> Voucher?
     {
-        guard let report, roster.hasCopy(replica) else { return nil }
+        guard let report, roster.hasCopy(replica), !view.hasAbandoned(report.copy.newest) else { return nil }
         let position = report.copy.position
         let isDamaged = position.isMixed && position.version.isNone
         // A replica has flushed its copy before it becomes a member. Only the one that began the stream has not.
@@ -142,7 +142,7 @@ struct RecoveryPlan: Sendable {
         let version = copy.position.version
         if copy.position.isMixed { return copy.newest.isNone ? .everything : .mixedCopy }
         let covered = vouchers.filter { $0.copy.position.version <= version }
-        if covered.isEmpty { return version.isNone ? .everything : .olderCopy }
+        if covered.isEmpty || view.hasAbandoned(copy.newest) { return version.isNone ? .everything : .olderCopy }
         if view.durableWrites == .all { return nil }
         // A replicated Set may be acknowledged before it has a place in the stream. Then only the intact members have
         // it, as witnesses, and the streams of later views (S12).

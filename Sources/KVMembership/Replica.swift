@@ -19,18 +19,22 @@ struct Replica: Sendable {
     /// The node has no replica.
     struct Outsider: Sendable {
         /// The state of the records that the node keeps without a replica (R15).
-        enum KeptCopy {
+        enum KeptCopy: Equatable {
             case none
             case kept
             /// R13: the node's memory did not suffice to bring the copy up to date.
             case inTheWay
-            /// R16.
-            case beingSetAside
+            /// R16. A copy of another history of the registry is erased afterwards.
+            case beingSetAside(erases: Bool)
+            /// R16: it may still be the shard's last copy, so it stays until it has caught up.
+            case wasSetAside
         }
 
         var copy = KeptCopy.none
         /// When it may join again.
         var joinAt = MonotonicTime.zero
+
+        var isSettingAside: Bool { if case .beingSetAside = copy { true } else { false } }
     }
 
     /// The replica gets the stream, and copies the rest (S8).

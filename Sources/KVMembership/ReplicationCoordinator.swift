@@ -188,7 +188,9 @@ package struct ReplicationCoordinator: Sendable {
                 self[shard].primary?.loweredAt = now
                 if self[shard].view?.durableWrites == .all { queue.mark(shard) }
             }
-        case .setAside(let shard): if self[shard].outsider?.copy == .beingSetAside { eraseCopy(shard) }
+        case .setAside(let shard):
+            guard case .beingSetAside(let erases)? = self[shard].outsider?.copy else { return }
+            if erases { eraseCopy(shard) } else { update(shard) { $0.outsider?.copy = .wasSetAside } }
         case .raiseView(let shard, let above):
             let highest = max(self[shard].primary?.raiseAbove ?? 0, above)
             update(shard) { $0.primary?.raiseAbove = highest }
@@ -494,22 +496,24 @@ package struct ReplicationCoordinator: Sendable {
     /// Sets a kept copy aside, or erases it, if the shard's view allows that.
     private mutating func settleCopy(_ shard: Int) {
         let replica = self[shard]
-        guard let copy = replica.outsider?.copy, copy == .kept || copy == .inTheWay else { return }
-        guard let view = replica.view else { return setAside(shard, view: 0) }
+        guard let copy = replica.outsider?.copy, [.kept, .inTheWay, .wasSetAside].contains(copy) else { return }
+        guard let view = replica.view else { return setAside(shard, view: 0, erases: true) }
         if view.members.isEmpty { return eraseCopy(shard) }
-        // A recovery may need the copy, unless an earlier one has abandoned it.
         let newest = lookUpCopy(shard)?.newest ?? .none
-        if view.hasAbandoned(newest), known.keeps(.setAside) { return setAside(shard, view: view.number) }
+        if copy != .wasSetAside, view.hasAbandoned(newest), known.keeps(.setAside) {
+            return setAside(shard, view: view.number, erases: !view.hasEarlierStream)
+        }
+        // A recovery may need the copy.
         if ShardRecovery.isNeeded(in: view, known) { return queue.wait(shard, until: now + known.times.heartbeat) }
         // R12: the registry has lost the views that filled the copy.
-        if newest.view > view.number, known.keeps(.setAside) { return setAside(shard, view: view.number) }
+        if newest.view > view.number, known.keeps(.setAside) { return setAside(shard, view: view.number, erases: true) }
         if replica.isCandidate || view.member(known.node) != nil { return }
         let isListed = view.former.contains { $0.replica.node == known.node }
         if copy == .inTheWay || !isListed && !known.roster.owners(of: shard).contains(known.node) { eraseCopy(shard) }
     }
 
-    private mutating func setAside(_ shard: Int, view: UInt64) {
-        self[shard].outsider?.copy = .beingSetAside
+    private mutating func setAside(_ shard: Int, view: UInt64, erases: Bool) {
+        self[shard].outsider?.copy = .beingSetAside(erases: erases)
         emit(.setAside(shard: shard, view: view, incarnation: known.roster.incarnation))
     }
 
@@ -550,7 +554,7 @@ package struct ReplicationCoordinator: Sendable {
         guard response.incarnation > 0, known.roster.map != nil else { return response }
         for question in request.shards {
             guard let shard = existing(question.shard), self[shard].view?.number == question.view,
-                self[shard].member == nil, self[shard].outsider?.copy != .beingSetAside
+                self[shard].member == nil, self[shard].outsider?.isSettingAside != true
             else { continue }
             self[shard].isCandidate = true
             let copy = lookUpCopy(shard) ?? CopyState()

@@ -115,7 +115,9 @@ struct ViewRules {
         guard known.disk.works || !known.keeps(.failedDisk) else { return .stay }
         // A shard that refuses writes has nothing to lose by a replica that fails again.
         let earliest = view.hasTooFewMembers ? replica.learnedAt + known.times.rejoin.lowerBound : .max
-        guard outsider.copy != .beingSetAside, known.now >= min(earliest, outsider.joinAt) else { return .wait }
+        guard !outsider.isSettingAside, known.now >= min(earliest, outsider.joinAt), !keepsSpareCopy(in: view) else {
+            return .wait
+        }
         var next = view
         if let earlier = view.member(node) {
             guard roster.hasEnded(earlier.process) else { return .wait }
@@ -129,6 +131,17 @@ struct ViewRules {
         next.joining.removeAll { $0.node == node }
         next.joining.append(mine)
         return .change(next)
+    }
+
+    /// R9: a copy is mixed while it catches up. So while a shard lacks its minimum, as after a recovery, only as many of
+    /// the copies with all acknowledged writes catch up as it needs. The others stay exact, in case its member is lost.
+    private func keepsSpareCopy(in view: ShardView) -> Bool {
+        guard view.hasTooFewMembers, known.now < replica.learnedAt + known.times.absence else { return false }
+        let complete = view.former.filter { $0.leftIn > view.lastWritable && roster.hasCopy($0.replica) }.map(
+            \.replica.node
+        )
+        let joining = view.joining.count { $0.node != node && !roster.isOver($0) && complete.contains($0.node) }
+        return complete.contains(node) && view.members.count + joining >= view.minMembers
     }
 
     private func decide(_ view: ShardView, as joiner: Replica.Joiner) -> Decision {

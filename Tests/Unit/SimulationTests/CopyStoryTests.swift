@@ -289,6 +289,12 @@ import Testing
         #expect(story.cluster.get("key", on: "n1") == (rule == nil ? "value" : "nothing"), story.log)
     }
 
+    /// R15, R16: a node without a disk sets its copy aside, and then the shard's only member dies.
+    @Test func aCopyThatWasSetAsideStaysUntilItHasCaughtUp() {
+        let report = SimulatedHistory(Scenario(seed: 1139)).run()
+        #expect(report.isGood, "\(report.failures) \(report.violations)")
+    }
+
     /// R16: the operator was wrong.
     @Test(arguments: [nil, Ablation.setAside]) func aVolumeThatWasGivenUpIsSetAside(without rule: Ablation?) throws {
         let story = try startWithoutVolumes(without: rule)

@@ -76,6 +76,36 @@ import Testing
         #expect(problems(story).contains { $0.kind == .shardsWait && $0.nodes == ["n1", "n3"] }, story.log)
     }
 
+    // MARK: A second fault during a recovery
+
+    /// The winner loses its disk while the others catch up.
+    @Test func oneCopyStaysExactUntilTheShardHasItsMinimum() throws {
+        let story = try story()
+        let cluster = story.cluster
+        set("key", story)
+        story.hold(.getShardContents)
+        crashAll(thenStart: all, story)
+        #expect(cluster.run(atMost: 10_000) { story.members.count == 1 }, story.log)
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.view(of: 1)?.joining.count == 1, story.log)
+
+        let winner = try #require(story.members.first)
+        crashAll(thenStart: [], story)
+        cluster.replaceDisk(winner)
+        cluster.network.holds = { _ in false }
+        story.restart(all)
+        #expect(cluster.get("key", on: "n2") == "value" && cluster.view(of: 1)?.loss == nil, story.log)
+    }
+
+    @Test func aJoiningReplicaThatHangsDoesNotKeepTheSpareCopyOut() throws {
+        let story = try story()
+        let cluster = story.cluster
+        story.hold(.getShardContents)
+        crashAll(thenStart: all, story)
+        #expect(cluster.run(atMost: 10_000) { cluster.view(of: 1)?.joining.count == 1 }, story.log)
+        #expect(cluster.run(atMost: 40_000) { cluster.view(of: 1)?.joining.count == 2 }, story.log)
+    }
+
     // MARK: Former replicas
 
     /// The last member's disk has long been stuck, and the replicas that it has dropped still run.
