@@ -49,6 +49,7 @@ FIELD_NAMES = {
     "StoreRequest.flush": "flushes",
     "StoreRequest.now_ms": "now",
     "View.epoch": "number",
+    "WatchResponse.existing_complete": "isExistingComplete",
     "WriteResponse.condition_failed": "isConditionFailed",
 }
 FIELD_TYPES = {
@@ -58,8 +59,10 @@ FIELD_TYPES = {
     "ConnectionUsage.turned_away": "Int",
     "GatherRequest.after": "Version",
     "GetShardContentsResponse.horizon": "Version",
+    "GetStatusResponse.memory_budget_bytes": "Int",
     "Hello.protocol_version": "UInt32",
     "Member.port": "UInt16",
+    "MemoryPart.bytes": "Int",
     "RaiseVersionsRequest.above": "Version",
     "ShardCopy.since": "Version",
     "WatchRequest.after": "Version",

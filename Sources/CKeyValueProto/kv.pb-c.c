@@ -1387,6 +1387,51 @@ void   kv__load_sample__free_unpacked
   assert(message->base.descriptor == &kv__load_sample__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__memory_part__init
+                     (Kv__MemoryPart         *message)
+{
+  static const Kv__MemoryPart init_value = KV__MEMORY_PART__INIT;
+  *message = init_value;
+}
+size_t kv__memory_part__get_packed_size
+                     (const Kv__MemoryPart *message)
+{
+  assert(message->base.descriptor == &kv__memory_part__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__memory_part__pack
+                     (const Kv__MemoryPart *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__memory_part__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__memory_part__pack_to_buffer
+                     (const Kv__MemoryPart *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__memory_part__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__MemoryPart *
+       kv__memory_part__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__MemoryPart *)
+     protobuf_c_message_unpack (&kv__memory_part__descriptor,
+                                allocator, len, data);
+}
+void   kv__memory_part__free_unpacked
+                     (Kv__MemoryPart *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__memory_part__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__connection_usage__init
                      (Kv__ConnectionUsage         *message)
 {
@@ -2479,6 +2524,108 @@ void   kv__get_positions_response__free_unpacked
   assert(message->base.descriptor == &kv__get_positions_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__get_commits_request__wanted__init
+                     (Kv__GetCommitsRequest__Wanted         *message)
+{
+  static const Kv__GetCommitsRequest__Wanted init_value = KV__GET_COMMITS_REQUEST__WANTED__INIT;
+  *message = init_value;
+}
+void   kv__get_commits_request__init
+                     (Kv__GetCommitsRequest         *message)
+{
+  static const Kv__GetCommitsRequest init_value = KV__GET_COMMITS_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__get_commits_request__get_packed_size
+                     (const Kv__GetCommitsRequest *message)
+{
+  assert(message->base.descriptor == &kv__get_commits_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__get_commits_request__pack
+                     (const Kv__GetCommitsRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__get_commits_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__get_commits_request__pack_to_buffer
+                     (const Kv__GetCommitsRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__get_commits_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__GetCommitsRequest *
+       kv__get_commits_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__GetCommitsRequest *)
+     protobuf_c_message_unpack (&kv__get_commits_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__get_commits_request__free_unpacked
+                     (Kv__GetCommitsRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__get_commits_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__get_commits_response__commit__init
+                     (Kv__GetCommitsResponse__Commit         *message)
+{
+  static const Kv__GetCommitsResponse__Commit init_value = KV__GET_COMMITS_RESPONSE__COMMIT__INIT;
+  *message = init_value;
+}
+void   kv__get_commits_response__init
+                     (Kv__GetCommitsResponse         *message)
+{
+  static const Kv__GetCommitsResponse init_value = KV__GET_COMMITS_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__get_commits_response__get_packed_size
+                     (const Kv__GetCommitsResponse *message)
+{
+  assert(message->base.descriptor == &kv__get_commits_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__get_commits_response__pack
+                     (const Kv__GetCommitsResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__get_commits_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__get_commits_response__pack_to_buffer
+                     (const Kv__GetCommitsResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__get_commits_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__GetCommitsResponse *
+       kv__get_commits_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__GetCommitsResponse *)
+     protobuf_c_message_unpack (&kv__get_commits_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__get_commits_response__free_unpacked
+                     (Kv__GetCommitsResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__get_commits_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 static const ProtobufCFieldDescriptor kv__get_request__field_descriptors[5] =
 {
   {
@@ -2646,7 +2793,7 @@ const ProtobufCMessageDescriptor kv__get_response__descriptor =
   (ProtobufCMessageInit) kv__get_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__call_id__field_descriptors[4] =
+static const ProtobufCFieldDescriptor kv__call_id__field_descriptors[5] =
 {
   {
     "client",
@@ -2696,17 +2843,30 @@ static const ProtobufCFieldDescriptor kv__call_id__field_descriptors[4] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lane",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CallId, lane),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__call_id__field_indices_by_name[] = {
   3,   /* field[3] = began_ms */
   0,   /* field[0] = client */
   2,   /* field[2] = first_open */
+  4,   /* field[4] = lane */
   1,   /* field[1] = number */
 };
 static const ProtobufCIntRange kv__call_id__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor kv__call_id__descriptor =
 {
@@ -2716,7 +2876,7 @@ const ProtobufCMessageDescriptor kv__call_id__descriptor =
   "Kv__CallId",
   "kv",
   sizeof(Kv__CallId),
-  4,
+  5,
   kv__call_id__field_descriptors,
   kv__call_id__field_indices_by_name,
   1,  kv__call_id__number_ranges,
@@ -4422,7 +4582,7 @@ const ProtobufCMessageDescriptor kv__watch_response__change__descriptor =
   (ProtobufCMessageInit) kv__watch_response__change__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__watch_response__field_descriptors[3] =
+static const ProtobufCFieldDescriptor kv__watch_response__field_descriptors[4] =
 {
   {
     "changes",
@@ -4460,16 +4620,29 @@ static const ProtobufCFieldDescriptor kv__watch_response__field_descriptors[3] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "existing_complete",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchResponse, existing_complete),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__watch_response__field_indices_by_name[] = {
   2,   /* field[2] = begin_again */
   0,   /* field[0] = changes */
   1,   /* field[1] = cursor */
+  3,   /* field[3] = existing_complete */
 };
 static const ProtobufCIntRange kv__watch_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__watch_response__descriptor =
 {
@@ -4479,7 +4652,7 @@ const ProtobufCMessageDescriptor kv__watch_response__descriptor =
   "Kv__WatchResponse",
   "kv",
   sizeof(Kv__WatchResponse),
-  3,
+  4,
   kv__watch_response__field_descriptors,
   kv__watch_response__field_indices_by_name,
   1,  kv__watch_response__number_ranges,
@@ -4983,7 +5156,7 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[17] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[19] =
 {
   {
     "node",
@@ -5189,6 +5362,30 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "memory_parts",
+    21,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetStatusResponse, n_memory_parts),
+    offsetof(Kv__GetStatusResponse, memory_parts),
+    &kv__memory_part__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "memory_budget_bytes",
+    22,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusResponse, memory_budget_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
   10,   /* field[10] = cluster */
@@ -5197,8 +5394,10 @@ static const unsigned kv__get_status_response__field_indices_by_name[] = {
   15,   /* field[15] = load */
   2,   /* field[2] = map_epoch */
   8,   /* field[8] = map_error */
+  18,   /* field[18] = memory_budget_bytes */
   5,   /* field[5] = memory_bytes */
   6,   /* field[6] = memory_limit_bytes */
+  17,   /* field[17] = memory_parts */
   0,   /* field[0] = node */
   3,   /* field[3] = num_shards */
   14,   /* field[14] = peers */
@@ -5215,7 +5414,7 @@ static const ProtobufCIntRange kv__get_status_response__number_ranges[4 + 1] =
   { 12, 10 },
   { 15, 12 },
   { 17, 13 },
-  { 0, 17 }
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -5225,7 +5424,7 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  17,
+  19,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
   4,  kv__get_status_response__number_ranges,
@@ -5693,6 +5892,57 @@ const ProtobufCMessageDescriptor kv__load_sample__descriptor =
   kv__load_sample__field_indices_by_name,
   1,  kv__load_sample__number_ranges,
   (ProtobufCMessageInit) kv__load_sample__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__memory_part__field_descriptors[2] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__MemoryPart, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__MemoryPart, bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__memory_part__field_indices_by_name[] = {
+  1,   /* field[1] = bytes */
+  0,   /* field[0] = name */
+};
+static const ProtobufCIntRange kv__memory_part__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__memory_part__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.MemoryPart",
+  "MemoryPart",
+  "Kv__MemoryPart",
+  "kv",
+  sizeof(Kv__MemoryPart),
+  2,
+  kv__memory_part__field_descriptors,
+  kv__memory_part__field_indices_by_name,
+  1,  kv__memory_part__number_ranges,
+  (ProtobufCMessageInit) kv__memory_part__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__connection_usage__field_descriptors[7] =
@@ -7711,6 +7961,197 @@ const ProtobufCMessageDescriptor kv__get_positions_response__descriptor =
   (ProtobufCMessageInit) kv__get_positions_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor kv__get_commits_request__wanted__field_descriptors[2] =
+{
+  {
+    "shard",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetCommitsRequest__Wanted, shard),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetCommitsRequest__Wanted, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_commits_request__wanted__field_indices_by_name[] = {
+  0,   /* field[0] = shard */
+  1,   /* field[1] = version */
+};
+static const ProtobufCIntRange kv__get_commits_request__wanted__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__get_commits_request__wanted__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetCommitsRequest.Wanted",
+  "Wanted",
+  "Kv__GetCommitsRequest__Wanted",
+  "kv",
+  sizeof(Kv__GetCommitsRequest__Wanted),
+  2,
+  kv__get_commits_request__wanted__field_descriptors,
+  kv__get_commits_request__wanted__field_indices_by_name,
+  1,  kv__get_commits_request__wanted__number_ranges,
+  (ProtobufCMessageInit) kv__get_commits_request__wanted__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_commits_request__field_descriptors[1] =
+{
+  {
+    "shards",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetCommitsRequest, n_shards),
+    offsetof(Kv__GetCommitsRequest, shards),
+    &kv__get_commits_request__wanted__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_commits_request__field_indices_by_name[] = {
+  0,   /* field[0] = shards */
+};
+static const ProtobufCIntRange kv__get_commits_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor kv__get_commits_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetCommitsRequest",
+  "GetCommitsRequest",
+  "Kv__GetCommitsRequest",
+  "kv",
+  sizeof(Kv__GetCommitsRequest),
+  1,
+  kv__get_commits_request__field_descriptors,
+  kv__get_commits_request__field_indices_by_name,
+  1,  kv__get_commits_request__number_ranges,
+  (ProtobufCMessageInit) kv__get_commits_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_commits_response__commit__field_descriptors[3] =
+{
+  {
+    "shard",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetCommitsResponse__Commit, shard),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "view",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetCommitsResponse__Commit, view),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetCommitsResponse__Commit, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_commits_response__commit__field_indices_by_name[] = {
+  0,   /* field[0] = shard */
+  2,   /* field[2] = version */
+  1,   /* field[1] = view */
+};
+static const ProtobufCIntRange kv__get_commits_response__commit__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__get_commits_response__commit__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetCommitsResponse.Commit",
+  "Commit",
+  "Kv__GetCommitsResponse__Commit",
+  "kv",
+  sizeof(Kv__GetCommitsResponse__Commit),
+  3,
+  kv__get_commits_response__commit__field_descriptors,
+  kv__get_commits_response__commit__field_indices_by_name,
+  1,  kv__get_commits_response__commit__number_ranges,
+  (ProtobufCMessageInit) kv__get_commits_response__commit__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_commits_response__field_descriptors[1] =
+{
+  {
+    "commits",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetCommitsResponse, n_commits),
+    offsetof(Kv__GetCommitsResponse, commits),
+    &kv__get_commits_response__commit__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_commits_response__field_indices_by_name[] = {
+  0,   /* field[0] = commits */
+};
+static const ProtobufCIntRange kv__get_commits_response__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor kv__get_commits_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetCommitsResponse",
+  "GetCommitsResponse",
+  "Kv__GetCommitsResponse",
+  "kv",
+  sizeof(Kv__GetCommitsResponse),
+  1,
+  kv__get_commits_response__field_descriptors,
+  kv__get_commits_response__field_indices_by_name,
+  1,  kv__get_commits_response__number_ranges,
+  (ProtobufCMessageInit) kv__get_commits_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCEnumValue kv__durability__enum_values_by_number[4] =
 {
   { "OF_SERVER", "KV__DURABILITY__OF_SERVER", 0 },
@@ -7980,7 +8421,7 @@ void kv__kv__init (Kv__Kv_Service *service,
                                      &kv__kv__descriptor,
                                      (ProtobufCServiceDestroy) destroy);
 }
-static const ProtobufCMethodDescriptor kv__peer__method_descriptors[6] =
+static const ProtobufCMethodDescriptor kv__peer__method_descriptors[7] =
 {
   { "Introduce", &kv__introduce_request__descriptor, &kv__introduce_response__descriptor },
   { "Heartbeat", &kv__heartbeat_request__descriptor, &kv__heartbeat_response__descriptor },
@@ -7988,9 +8429,11 @@ static const ProtobufCMethodDescriptor kv__peer__method_descriptors[6] =
   { "Gather", &kv__gather_request__descriptor, &kv__gather_response__descriptor },
   { "PassOn", &kv__set_request__descriptor, &kv__set_response__descriptor },
   { "GetPositions", &kv__get_positions_request__descriptor, &kv__get_positions_response__descriptor },
+  { "GetCommits", &kv__get_commits_request__descriptor, &kv__get_commits_response__descriptor },
 };
 const unsigned kv__peer__method_indices_by_name[] = {
   3,        /* Gather */
+  6,        /* GetCommits */
   5,        /* GetPositions */
   1,        /* Heartbeat */
   0,        /* Introduce */
@@ -8004,7 +8447,7 @@ const ProtobufCServiceDescriptor kv__peer__descriptor =
   "Peer",
   "Kv__Peer",
   "kv",
-  6,
+  7,
   kv__peer__method_descriptors,
   kv__peer__method_indices_by_name
 };
@@ -8055,6 +8498,14 @@ void kv__peer__get_positions(ProtobufCService *service,
 {
   assert(service->descriptor == &kv__peer__descriptor);
   service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__peer__get_commits(ProtobufCService *service,
+                           const Kv__GetCommitsRequest *input,
+                           Kv__GetCommitsResponse_Closure closure,
+                           void *closure_data)
+{
+  assert(service->descriptor == &kv__peer__descriptor);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__peer__init (Kv__Peer_Service *service,
                      Kv__Peer_ServiceDestroy destroy)

@@ -97,6 +97,7 @@ struct ColdMethod: Sendable {
         "kv.Peer.GetPositions": unary(.medium) { (handler, request: GetPositionsRequest, now) in
             handler.node.positions(request)
         },
+        "kv.Peer.GetCommits": unary(.medium) { (handler, request: GetCommitsRequest, now) in handler.commits(request) },
         "kv.Peer.Gather": unary(.medium) { (handler, request: GatherRequest, now) throws(RPCError) in
             try handler.gather(request, now: now)
         },

@@ -84,11 +84,12 @@ extension CallID {
             client: message.pointee.client,
             number: message.pointee.number,
             firstOpen: message.pointee.first_open,
-            began: message.pointee.began_ms
+            began: message.pointee.began_ms,
+            lane: message.pointee.lane
         )
     }
 
-    var maxEncodedBytes: Int { 40 }
+    var maxEncodedBytes: Int { 49 }
 
     /// The field of a request; nil if there is no id.
     @inline(__always)
@@ -100,6 +101,7 @@ extension CallID {
         message.number = number
         message.first_open = firstOpen
         message.began_ms = began
+        message.lane = lane
         return arena.store(message)
     }
 }

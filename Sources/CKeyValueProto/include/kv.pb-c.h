@@ -50,6 +50,7 @@ typedef struct Kv__ChangeSettingsRequest Kv__ChangeSettingsRequest;
 typedef struct Kv__ProblemReport Kv__ProblemReport;
 typedef struct Kv__PeerStatus Kv__PeerStatus;
 typedef struct Kv__LoadSample Kv__LoadSample;
+typedef struct Kv__MemoryPart Kv__MemoryPart;
 typedef struct Kv__ConnectionUsage Kv__ConnectionUsage;
 typedef struct Kv__ShardStatus Kv__ShardStatus;
 typedef struct Kv__Hello Kv__Hello;
@@ -76,6 +77,10 @@ typedef struct Kv__GetPositionsRequest Kv__GetPositionsRequest;
 typedef struct Kv__GetPositionsRequest__Shard Kv__GetPositionsRequest__Shard;
 typedef struct Kv__GetPositionsResponse Kv__GetPositionsResponse;
 typedef struct Kv__GetPositionsResponse__Position Kv__GetPositionsResponse__Position;
+typedef struct Kv__GetCommitsRequest Kv__GetCommitsRequest;
+typedef struct Kv__GetCommitsRequest__Wanted Kv__GetCommitsRequest__Wanted;
+typedef struct Kv__GetCommitsResponse Kv__GetCommitsResponse;
+typedef struct Kv__GetCommitsResponse__Commit Kv__GetCommitsResponse__Commit;
 
 
 /* --- enums --- */
@@ -208,10 +213,15 @@ struct  Kv__CallId
    * When the call began, in milliseconds since 1970.
    */
   uint64_t began_ms;
+  /*
+   * Optional: a random number that the caller's calls share, whatever their shards, if each begins only after the one
+   * before has ended. The servers then free the values in the results of the earlier calls.
+   */
+  uint64_t lane;
 };
 #define KV__CALL_ID__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__call_id__descriptor) \
-    , 0, 0, 0, 0 }
+    , 0, 0, 0, 0, 0 }
 
 
 typedef enum {
@@ -728,10 +738,15 @@ struct  Kv__WatchResponse
    * an empty cursor and with_existing.
    */
   protobuf_c_boolean begin_again;
+  /*
+   * This answer and those before it have reported all values that with_existing asked for. An answer leaves as soon as
+   * that is so, even without a change.
+   */
+  protobuf_c_boolean existing_complete;
 };
 #define KV__WATCH_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__watch_response__descriptor) \
-    , 0,NULL, {0,NULL}, 0 }
+    , 0,NULL, {0,NULL}, 0, 0 }
 
 
 /*
@@ -925,10 +940,19 @@ struct  Kv__GetStatusResponse
    * The cluster's settings, as this node knows them.
    */
   Kv__Settings *settings;
+  /*
+   * All that counts against --max-memory. memory_bytes is the sum of the records and the tombstones.
+   */
+  size_t n_memory_parts;
+  Kv__MemoryPart **memory_parts;
+  /*
+   * --max-memory; 0 = unlimited. memory_limit_bytes is the share that records may take.
+   */
+  uint64_t memory_budget_bytes;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0 }
 
 
 /*
@@ -1059,6 +1083,20 @@ struct  Kv__LoadSample
 /*
  * What clients and other nodes hold of a server.
  */
+struct  Kv__MemoryPart
+{
+  ProtobufCMessage base;
+  /*
+   * records, tombstones, replication, calls, waiters, connections or log.
+   */
+  char *name;
+  uint64_t bytes;
+};
+#define KV__MEMORY_PART__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__memory_part__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
+
+
 struct  Kv__ConnectionUsage
 {
   ProtobufCMessage base;
@@ -1617,6 +1655,58 @@ struct  Kv__GetPositionsResponse
 #define KV__GET_POSITIONS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_positions_response__descriptor) \
     , 0, 0, 0,NULL }
+
+
+struct  Kv__GetCommitsRequest__Wanted
+{
+  ProtobufCMessage base;
+  int32_t shard;
+  uint64_t version;
+};
+#define KV__GET_COMMITS_REQUEST__WANTED__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_commits_request__wanted__descriptor) \
+    , 0, 0 }
+
+
+/*
+ * A replica holds reads or watches until these versions are committed. The primary answers at once with the commits
+ * that it has, and sends the others in a Store as soon as it has them.
+ */
+struct  Kv__GetCommitsRequest
+{
+  ProtobufCMessage base;
+  size_t n_shards;
+  Kv__GetCommitsRequest__Wanted **shards;
+};
+#define KV__GET_COMMITS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_commits_request__descriptor) \
+    , 0,NULL }
+
+
+struct  Kv__GetCommitsResponse__Commit
+{
+  ProtobufCMessage base;
+  int32_t shard;
+  uint64_t view;
+  uint64_t version;
+};
+#define KV__GET_COMMITS_RESPONSE__COMMIT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_commits_response__commit__descriptor) \
+    , 0, 0, 0 }
+
+
+struct  Kv__GetCommitsResponse
+{
+  ProtobufCMessage base;
+  /*
+   * Shards of which the node is not the primary are left out.
+   */
+  size_t n_commits;
+  Kv__GetCommitsResponse__Commit **commits;
+};
+#define KV__GET_COMMITS_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_commits_response__descriptor) \
+    , 0,NULL }
 
 
 /* Kv__GetRequest methods */
@@ -2204,6 +2294,25 @@ Kv__LoadSample *
 void   kv__load_sample__free_unpacked
                      (Kv__LoadSample *message,
                       ProtobufCAllocator *allocator);
+/* Kv__MemoryPart methods */
+void   kv__memory_part__init
+                     (Kv__MemoryPart         *message);
+size_t kv__memory_part__get_packed_size
+                     (const Kv__MemoryPart   *message);
+size_t kv__memory_part__pack
+                     (const Kv__MemoryPart   *message,
+                      uint8_t             *out);
+size_t kv__memory_part__pack_to_buffer
+                     (const Kv__MemoryPart   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__MemoryPart *
+       kv__memory_part__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__memory_part__free_unpacked
+                     (Kv__MemoryPart *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__ConnectionUsage methods */
 void   kv__connection_usage__init
                      (Kv__ConnectionUsage         *message);
@@ -2666,6 +2775,50 @@ Kv__GetPositionsResponse *
 void   kv__get_positions_response__free_unpacked
                      (Kv__GetPositionsResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__GetCommitsRequest__Wanted methods */
+void   kv__get_commits_request__wanted__init
+                     (Kv__GetCommitsRequest__Wanted         *message);
+/* Kv__GetCommitsRequest methods */
+void   kv__get_commits_request__init
+                     (Kv__GetCommitsRequest         *message);
+size_t kv__get_commits_request__get_packed_size
+                     (const Kv__GetCommitsRequest   *message);
+size_t kv__get_commits_request__pack
+                     (const Kv__GetCommitsRequest   *message,
+                      uint8_t             *out);
+size_t kv__get_commits_request__pack_to_buffer
+                     (const Kv__GetCommitsRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__GetCommitsRequest *
+       kv__get_commits_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__get_commits_request__free_unpacked
+                     (Kv__GetCommitsRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__GetCommitsResponse__Commit methods */
+void   kv__get_commits_response__commit__init
+                     (Kv__GetCommitsResponse__Commit         *message);
+/* Kv__GetCommitsResponse methods */
+void   kv__get_commits_response__init
+                     (Kv__GetCommitsResponse         *message);
+size_t kv__get_commits_response__get_packed_size
+                     (const Kv__GetCommitsResponse   *message);
+size_t kv__get_commits_response__pack
+                     (const Kv__GetCommitsResponse   *message,
+                      uint8_t             *out);
+size_t kv__get_commits_response__pack_to_buffer
+                     (const Kv__GetCommitsResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__GetCommitsResponse *
+       kv__get_commits_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__get_commits_response__free_unpacked
+                     (Kv__GetCommitsResponse *message,
+                      ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
 typedef void (*Kv__GetRequest_Closure)
@@ -2773,6 +2926,9 @@ typedef void (*Kv__PeerStatus_Closure)
 typedef void (*Kv__LoadSample_Closure)
                  (const Kv__LoadSample *message,
                   void *closure_data);
+typedef void (*Kv__MemoryPart_Closure)
+                 (const Kv__MemoryPart *message,
+                  void *closure_data);
 typedef void (*Kv__ConnectionUsage_Closure)
                  (const Kv__ConnectionUsage *message,
                   void *closure_data);
@@ -2850,6 +3006,18 @@ typedef void (*Kv__GetPositionsResponse__Position_Closure)
                   void *closure_data);
 typedef void (*Kv__GetPositionsResponse_Closure)
                  (const Kv__GetPositionsResponse *message,
+                  void *closure_data);
+typedef void (*Kv__GetCommitsRequest__Wanted_Closure)
+                 (const Kv__GetCommitsRequest__Wanted *message,
+                  void *closure_data);
+typedef void (*Kv__GetCommitsRequest_Closure)
+                 (const Kv__GetCommitsRequest *message,
+                  void *closure_data);
+typedef void (*Kv__GetCommitsResponse__Commit_Closure)
+                 (const Kv__GetCommitsResponse__Commit *message,
+                  void *closure_data);
+typedef void (*Kv__GetCommitsResponse_Closure)
+                 (const Kv__GetCommitsResponse *message,
                   void *closure_data);
 
 /* --- services --- */
@@ -3056,6 +3224,10 @@ struct Kv__Peer_Service
                         const Kv__GetPositionsRequest *input,
                         Kv__GetPositionsResponse_Closure closure,
                         void *closure_data);
+  void (*get_commits)(Kv__Peer_Service *service,
+                      const Kv__GetCommitsRequest *input,
+                      Kv__GetCommitsResponse_Closure closure,
+                      void *closure_data);
 };
 typedef void (*Kv__Peer_ServiceDestroy)(Kv__Peer_Service *);
 void kv__peer__init (Kv__Peer_Service *service,
@@ -3069,7 +3241,8 @@ void kv__peer__init (Kv__Peer_Service *service,
       function_prefix__ ## store,\
       function_prefix__ ## gather,\
       function_prefix__ ## pass_on,\
-      function_prefix__ ## get_positions  }
+      function_prefix__ ## get_positions,\
+      function_prefix__ ## get_commits  }
 void kv__peer__introduce(ProtobufCService *service,
                          const Kv__IntroduceRequest *input,
                          Kv__IntroduceResponse_Closure closure,
@@ -3094,6 +3267,10 @@ void kv__peer__get_positions(ProtobufCService *service,
                              const Kv__GetPositionsRequest *input,
                              Kv__GetPositionsResponse_Closure closure,
                              void *closure_data);
+void kv__peer__get_commits(ProtobufCService *service,
+                           const Kv__GetCommitsRequest *input,
+                           Kv__GetCommitsResponse_Closure closure,
+                           void *closure_data);
 
 /* --- descriptors --- */
 
@@ -3135,6 +3312,7 @@ extern const ProtobufCMessageDescriptor kv__change_settings_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__peer_status__descriptor;
 extern const ProtobufCMessageDescriptor kv__load_sample__descriptor;
+extern const ProtobufCMessageDescriptor kv__memory_part__descriptor;
 extern const ProtobufCMessageDescriptor kv__connection_usage__descriptor;
 extern const ProtobufCMessageDescriptor kv__shard_status__descriptor;
 extern const ProtobufCMessageDescriptor kv__hello__descriptor;
@@ -3161,6 +3339,10 @@ extern const ProtobufCMessageDescriptor kv__get_positions_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_positions_request__shard__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_positions_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_positions_response__position__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_commits_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_commits_request__wanted__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_commits_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_commits_response__commit__descriptor;
 extern const ProtobufCServiceDescriptor kv__kv__descriptor;
 extern const ProtobufCServiceDescriptor kv__peer__descriptor;
 

@@ -19,7 +19,7 @@ extension Method {
         case .getStatus, .getShardMap, .getView: .anyPermission
         case .get, .getShardContents, .scan, .watch: .permission(.read)
         case .set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock: .permission(.write)
-        case .heartbeat, .store, .gather, .passOn, .getPositions: .membership
+        case .heartbeat, .store, .gather, .passOn, .getPositions, .getCommits: .membership
         case .recover, .changeSettings: .permission(.administer)
         default: Method.all.contains { $0.method == self } ? .permission(.administer) : .nothing
         }

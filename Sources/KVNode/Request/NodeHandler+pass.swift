@@ -62,6 +62,7 @@ extension NodeHandler {
             next += 1
         }
         dueShards.removeAll(keepingCapacity: true)
+        commitQuestions?.send()
         var dueAt = min(sender?.send(now: now) ?? .max, held.pointee.count > 0 ? deadlineCheckAt : .max)
         if let room { dueAt = min(dueAt, room.dueAt) }
         if !dueShards.isEmpty { return 0 }
@@ -81,6 +82,7 @@ extension NodeHandler {
         let progress = withStream(shard) { stream in
             stream.loops.noteLook(by: loopBit)
             if isHolding || isWatched { stream.loops.waiting |= loopBit }
+            if isWatched || held.pointee.bytes(of: shard, .commit) > 0 { commitQuestions?.ask(for: &stream) }
             sender?.collect(from: &stream, now: now)
             return stream.progress
         }

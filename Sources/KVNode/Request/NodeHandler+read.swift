@@ -46,6 +46,7 @@ extension NodeHandler {
         case .refused(let refusal): return refusal
         case .answered(nil, _): return nil
         case .answered(let version?, let generation):
+            look(at: target.shard)
             hold(
                 exchange.request.pointee,
                 from: start,

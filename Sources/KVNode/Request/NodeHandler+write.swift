@@ -101,7 +101,7 @@ extension NodeHandler {
             else { return execution }
             holder = stream.generation
             stream.loops.waiting |= loopBit
-            if write.isDurable { stream.wantFlush(through: version) }
+            if write.isDurable { stream.wantFlush(through: version) } else { stream.awaitCommit(of: version) }
             return execution
         }
         switch execution {

@@ -34,6 +34,7 @@ package final class NodeHandler: RequestHandler {
     let inbox: LoopInboxes.Inbox
     /// Only the first loop has one.
     @exclusivity(unchecked) private(set) var sender: StreamSender?
+    @exclusivity(unchecked) private(set) var commitQuestions: CommitQuestions?
     /// The shards that this loop looks at before its pass ends.
     @exclusivity(unchecked) var dueShards: [Int] = []
     @exclusivity(unchecked) var deadlineCheckAt = MonotonicTime.zero
@@ -68,6 +69,7 @@ package final class NodeHandler: RequestHandler {
         meter = node.info.makeMeter { [environment = node.environment] in environment.stopwatch }
         readSection = node.reclamation.makeReadSection()
         held.initialize(to: HeldAnswers(shardCount: node.shardCount, client: node.randomNumber(UInt64(index) + 2)))
+        commitQuestions = CommitQuestions(self)
         if index == 0 { sender = StreamSender(self) }
     }
 

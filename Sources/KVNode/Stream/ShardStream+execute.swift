@@ -107,6 +107,8 @@ extension ShardStream {
                 )
                 guard last == header.version else { return .refused(.memoryFull) }
                 replicate()
+                // S10: until they know of its commit, the other replicas witness nothing.
+                if header.flags.contains(.severalKeys), !write.isDurable { announceCommit(of: last) }
             }
             respond(entry.result)
             return .done(last, isRepeated: false)
@@ -187,6 +189,7 @@ extension ShardStream {
         replayWitnessed(context)
         let floor = hasLostCalls ? settings.wall(at: context.now) + CallTimes.afterLoss : .zero
         append(flags: .opening, floor: floor.milliseconds, context)
+        announceCommit(of: last)
     }
 
     /// Ends the values of those keys whose deadlines have passed.

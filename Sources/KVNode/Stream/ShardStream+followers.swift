@@ -25,9 +25,18 @@ struct Follower {
     var sent = Version.none
     var sentCommit = Version.none
     var flushAsked = Version.none
+    /// The newest `sent` of a run whose answer does not wait for the disk.
+    var probed = Version.none
+    /// The number of the last flushing Store that has entries of the shard.
+    var flushingStore: UInt64 = 0
+    /// The shard is among those for which its link has a run that can wait.
+    var isQueued = false
     /// What it has reported in this view.
     var last = Version.none
     var disk = DiskPosition()
+
+    /// Whether it lacks the commit, or has entries that only a flush would confirm. A run without entries mends both.
+    func needsRun(commit: Version) -> Bool { state == .streaming && (sentCommit < commit || max(last, probed) < sent) }
 }
 
 /// How far the answers that a loop holds for a shard may leave (S4).
@@ -76,8 +85,22 @@ extension ShardStream {
         loops.notifyWaiting()
     }
 
+    /// An answer waits for the commit of this version, and not for the disks.
+    @inline(__always)
+    mutating func awaitCommit(of version: Version) {
+        guard version > awaited else { return }
+        awaited = version
+        loops.notifySender()
+    }
+
+    /// S3: the other replicas get the commit of this version as soon as there is one.
+    mutating func announceCommit(of version: Version) {
+        (awaited, commitWanted) = (max(awaited, version), max(commitWanted, version))
+        loops.notifySender()
+    }
+
     /// Appends a run for a follower: the next entries that fit into `maxBytes`, and the commit.
-    mutating func appendRun(for index: Int, maxBytes: Int, to runs: inout [UInt8]) {
+    mutating func appendRun(for index: Int, maxBytes: Int, to runs: inout [UInt8]) -> Run {
         var next = UnsafeRawBufferPointer(start: nil, count: 0)
         if followers[index].state == .streaming, maxBytes > 0 {
             let position = max(followers[index].position, tail.start)
@@ -89,17 +112,17 @@ extension ShardStream {
             }
         }
         followers[index].sentCommit = commit
-        runs.append(
-            bytesOf: Run(
-                shard: UInt32(shard),
-                entryBytes: UInt32(next.count),
-                view: view,
-                commit: commit,
-                sent: followers[index].sent,
-                round: followers[index].round
-            )
+        let run = Run(
+            shard: UInt32(shard),
+            entryBytes: UInt32(next.count),
+            view: view,
+            commit: commit,
+            sent: followers[index].sent,
+            round: followers[index].round
         )
+        runs.append(bytesOf: run)
         runs.append(contentsOf: next)
+        return run
     }
 
     /// Takes in a follower's answer to a run. `position.view` is 0 if the Store has failed.
@@ -124,7 +147,7 @@ extension ShardStream {
         if !isAnswered || position.last < run.sent {
             followers[index].state = .unknown
             followers[index].round += 1
-            (followers[index].sent, followers[index].flushAsked) = (.none, .none)
+            (followers[index].sent, followers[index].flushAsked, followers[index].probed) = (.none, .none, .none)
             loops.notifySender()
         } else if followers[index].state == .asked {
             followers[index].state = .streaming

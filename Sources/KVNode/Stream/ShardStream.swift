@@ -138,6 +138,11 @@ struct ShardStream: ~Copyable {
     var flushAsked = Version.none
     /// The primary needs all disks to have the entries up to this one.
     var flushWanted = Version.none
+    /// At the primary, an answer waits for the commit of this version and not for the disks. Another replica has asked
+    /// the primary for it.
+    var awaited = Version.none
+    /// The primary sends each commit up to this one at once.
+    var commitWanted = Version.none
 
     /// The other replicas, while this one is the primary.
     var followers: [Follower] = []
@@ -233,7 +238,7 @@ struct ShardStream: ~Copyable {
             _ = beginMixing()
         }
         if hasEnoughMembers { acknowledged = commit }
-        if !role.isPrimary { followers = [] }
+        if !role.isPrimary { (followers, awaited) = ([], .none) }
         if opensView { open(next, context) }
         loops.notifyWaiting()
     }

@@ -8,27 +8,36 @@ import KVWire
 final class StreamSender: @unchecked Sendable {
     /// The Stores of one kind to one node.
     private struct Channel {
-        var runs: [UInt8] = []
+        /// The next Store: its bytes, the runs among them, and its number.
+        var bytes: [UInt8] = []
+        var runs: [Run] = []
+        var number: UInt64 = 1
         var inFlight = 0
+        var bytesInFlight = 0
+
+        var hasWindow: Bool { inFlight < maxInFlight && bytesInFlight < maxBytesInFlight }
+
+        mutating func append(from stream: inout ShardStream, for index: Int, maxBytes: Int = 0) {
+            runs.append(stream.appendRun(for: index, maxBytes: maxBytes, to: &bytes))
+        }
     }
 
     /// The state of sending to one other node.
     private struct Link {
         let node: String
         var entries = Channel()
-        /// Their answers wait for a disk, so they must not hold up the entries.
+        /// Their answers wait for a disk, so they carry only entries for which nothing else waits.
         var flushes = Channel()
         var views: [HeartbeatResponse.ViewEntry] = []
         var viewBytes = 0
-        var bytesInFlight = 0
         /// Shards that have more for this node than it can be sent now.
         var blocked: Set<Int> = []
         /// While shards are blocked: how many runs with entries have left, and which was the last one of each shard.
         var runCount: UInt64 = 0
         var lastRuns: [Int: UInt64] = [:]
-        /// Shards whose commit it has not been sent, and when that goes alone.
-        var commits: [Int] = []
-        var commitsDueAt = MonotonicTime.max
+        /// Shards that have a run without entries for it, for which nobody waits, and since when.
+        var queued: [Int] = []
+        var queuedAt = MonotonicTime.max
         /// After a failure the followers at this node are asked again at `retryAt`, after a pause that grows.
         var pause: UInt64 = 0
         var retryAt = MonotonicTime.zero
@@ -49,8 +58,10 @@ final class StreamSender: @unchecked Sendable {
     @exclusivity(unchecked) private var dueAt = MonotonicTime.max
 
     private static let maxInFlight = 16
-    /// S3: how long a commit waits for a Store to travel with, in milliseconds. The clock counts whole ones.
-    private static let commitDelay: UInt64 = 2
+    private static let maxBytesInFlight = 4 << 20
+    /// S3: how long a commit that nobody has asked for waits, in milliseconds: at first for the shard's next entry, and
+    /// then for any Store.
+    static let commitDelay: ClosedRange<UInt64> = 20...100
     private static let maxPause: UInt64 = 100
     /// The pauses of so many failures add up to about a second.
     private static let maxFailures = 16
@@ -83,9 +94,15 @@ final class StreamSender: @unchecked Sendable {
     private func collect(from stream: inout ShardStream, for index: Int, into link: inout Link, now: MonotonicTime)
         -> Bool
     {
-        let room = stream.settings.messageBytes - link.entries.runs.count - link.viewBytes - MemoryLayout<Run>.size
-        let maySend = link.entries.inFlight < Self.maxInFlight && room > 0
-        switch stream.followers[index].state {
+        let follower = stream.followers[index]
+        let maxBytes = stream.settings.messageBytes - MemoryLayout<Run>.size
+        let (room, flushRoom) = (
+            maxBytes - link.entries.bytes.count - link.viewBytes, maxBytes - link.flushes.bytes.count
+        )
+        // The flushing Store leaves last, so nothing may follow its entries in the other one.
+        let maySend = link.entries.hasWindow && room > 0 && follower.flushingStore != link.flushes.number
+        let mayFlush = link.flushes.hasWindow && flushRoom > 0
+        switch follower.state {
         case .asked: return true
         case .unknown:
             guard maySend, now >= link.retryAt else { return false }
@@ -94,30 +111,36 @@ final class StreamSender: @unchecked Sendable {
                 link.viewBytes += view.key.utf8.count + view.value.count + 32
             }
             stream.followers[index].state = .asked
-            stream.appendRun(for: index, maxBytes: 0, to: &link.entries.runs)
+            link.entries.append(from: &stream, for: index)
             return true
         case .streaming: break
         }
-        if stream.followers[index].sent < stream.last {
+        let isAwaited = max(follower.last, follower.probed) < stream.awaited
+        if follower.sent < min(stream.last, stream.flushWanted), mayFlush, !isAwaited {
+            link.flushes.append(from: &stream, for: index, maxBytes: flushRoom)
+            stream.followers[index].flushingStore = link.flushes.number
+            stream.followers[index].flushAsked = stream.followers[index].sent
+        } else if follower.sent < stream.last || isAwaited
+            || follower.sentCommit < min(stream.commit, stream.commitWanted)
+        {
             guard maySend else { return false }
-            let before = stream.followers[index].sent
-            stream.appendRun(for: index, maxBytes: room, to: &link.entries.runs)
-            if stream.followers[index].sent > before,
-                stream.followers[index].sent < stream.last || !link.lastRuns.isEmpty
-            {
-                link.runCount += 1
-                link.lastRuns[stream.shard] = link.runCount
-            }
-        } else if stream.followers[index].sentCommit < stream.commit {
-            link.commits.append(stream.shard)
-            link.commitsDueAt = min(link.commitsDueAt, now + Self.commitDelay)
+            link.entries.append(from: &stream, for: index, maxBytes: room)
+            stream.followers[index].probed = stream.followers[index].sent
         }
-        let (sent, asked) = (stream.followers[index].sent, stream.followers[index].flushAsked)
-        if asked < min(sent, stream.flushWanted) {
-            guard link.flushes.inFlight < Self.maxInFlight, link.flushes.runs.count < stream.settings.messageBytes
-            else { return false }
+        let sent = stream.followers[index].sent
+        if sent > follower.sent, sent < stream.last || !link.lastRuns.isEmpty {
+            link.runCount += 1
+            link.lastRuns[stream.shard] = link.runCount
+        }
+        if !follower.isQueued, stream.followers[index].needsRun(commit: stream.commit) {
+            stream.followers[index].isQueued = true
+            link.queued.append(stream.shard)
+            link.queuedAt = min(link.queuedAt, now)
+        }
+        if stream.followers[index].flushAsked < min(sent, stream.flushWanted) {
+            guard mayFlush else { return false }
             stream.followers[index].flushAsked = sent
-            stream.appendRun(for: index, maxBytes: 0, to: &link.flushes.runs)
+            link.flushes.append(from: &stream, for: index)
         }
         return sent == stream.last
     }
@@ -141,14 +164,16 @@ final class StreamSender: @unchecked Sendable {
         dueAt = .max
         if !flushes.isEmpty { node.flush(exchange(&flushes, with: [])) {} }
         for index in links.indices {
-            let hasWindow = links[index].entries.inFlight < Self.maxInFlight
-            if hasWindow, !links[index].entries.runs.isEmpty || now >= links[index].commitsDueAt { addCommits(index) }
+            let delay = links[index].entries.runs.isEmpty ? Self.commitDelay.upperBound : Self.commitDelay.lowerBound
+            if now.milliseconds(since: links[index].queuedAt) >= delay, links[index].entries.hasWindow {
+                addQueuedRuns(index, now: now)
+            }
             let wasFull = !links[index].entries.runs.isEmpty || !links[index].flushes.runs.isEmpty
             if !links[index].entries.runs.isEmpty { send(on: index, flushes: false, now: now) }
             if !links[index].flushes.runs.isEmpty { send(on: index, flushes: true, now: now) }
             // The next completion looks at a link without a window again.
-            guard links[index].entries.inFlight < Self.maxInFlight else { continue }
-            dueAt = min(dueAt, links[index].commitsDueAt)
+            guard links[index].entries.hasWindow else { continue }
+            if !links[index].queued.isEmpty { dueAt = min(dueAt, links[index].queuedAt + Self.commitDelay.upperBound) }
             guard !links[index].blocked.isEmpty else {
                 if !links[index].lastRuns.isEmpty { links[index].lastRuns = [:] }
                 continue
@@ -162,16 +187,22 @@ final class StreamSender: @unchecked Sendable {
         }
     }
 
-    private func addCommits(_ link: Int) {
-        while links[link].entries.runs.count + links[link].viewBytes < node.table.settings.messageBytes {
-            guard let shard = links[link].commits.popLast() else { return links[link].commitsDueAt = .max }
+    private func addQueuedRuns(_ link: Int, now: MonotonicTime) {
+        var later: [Int] = []
+        while links[link].entries.bytes.count + links[link].viewBytes < node.table.settings.messageBytes,
+            let shard = links[link].queued.popLast()
+        {
             handler.withStream(shard) { stream in
-                guard let index = stream.followers.firstIndex(where: { $0.link == link }),
-                    stream.followers[index].state == .streaming, stream.followers[index].sentCommit < stream.commit
-                else { return }
-                stream.appendRun(for: index, maxBytes: 0, to: &links[link].entries.runs)
+                guard let index = stream.followers.firstIndex(where: { $0.link == link }) else { return }
+                if stream.followers[index].flushingStore == links[link].flushes.number { return later.append(shard) }
+                stream.followers[index].isQueued = false
+                guard stream.followers[index].needsRun(commit: stream.commit) else { return }
+                links[link].entries.append(from: &stream, for: index)
+                stream.followers[index].probed = stream.followers[index].sent
             }
         }
+        if links[link].queued.isEmpty { links[link].queuedAt = later.isEmpty ? .max : now }
+        links[link].queued += later
     }
 
     /// The shard that has waited longest goes first into the next Store, so that busy shards starve no other.
@@ -183,48 +214,52 @@ final class StreamSender: @unchecked Sendable {
         handler.dueShards.insert(contentsOf: shards, at: 0)
     }
 
+    private func withChannel<Result>(of link: Int, flushes: Bool, _ body: (inout Channel) -> Result) -> Result {
+        flushes ? body(&links[link].flushes) : body(&links[link].entries)
+    }
+
     private func send(on link: Int, flushes: Bool, now: MonotonicTime) {
         var request = StoreRequest(runs: [], now: now.milliseconds, flushes: flushes)
-        if flushes {
-            request.runs = exchange(&links[link].flushes.runs, with: [])
-            links[link].flushes.inFlight += 1
-        } else {
-            request.runs = exchange(&links[link].entries.runs, with: [])
-            links[link].entries.runs.reserveCapacity(min(request.runs.count, 64 << 10) + 256)
-            request.views = exchange(&links[link].views, with: [])
-            links[link].viewBytes = 0
-            links[link].entries.inFlight += 1
+        let runs = withChannel(of: link, flushes: flushes) { channel in
+            request.runs = exchange(&channel.bytes, with: [])
+            channel.bytes.reserveCapacity(min(request.runs.count, 64 << 10) + 256)
+            channel.number += 1
+            channel.inFlight += 1
+            channel.bytesInFlight += request.runs.count
+            defer { channel.runs.reserveCapacity(8) }
+            return exchange(&channel.runs, with: [])
         }
-        links[link].bytesInFlight += request.runs.count
-        let times = node.times
-        let timeout = links[link].bytesInFlight > Self.bulkBytes ? times.bulk : flushes ? times.flush : times.silence
+        if !flushes { (request.views, links[link].viewBytes) = (exchange(&links[link].views, with: []), 0) }
+        let (times, bytesInFlight) = (node.times, links[link].entries.bytesInFlight + links[link].flushes.bytesInFlight)
+        let timeout = bytesInFlight > Self.bulkBytes ? times.bulk : flushes ? times.flush : times.silence
         // The handler owns this sender, and has to live as long.
         nonisolated(unsafe) let handler = handler
         node.environment.send(request, to: links[link].node, timeoutMilliseconds: UInt32(timeout)) {
-            [runs = request.runs] result in
-            withExtendedLifetime(handler) { self.end(runs, on: link, flushes: flushes, result) }
+            [bytes = request.runs.count] result in
+            withExtendedLifetime(handler) { self.end(runs, bytes: bytes, on: link, flushes: flushes, result) }
         }
     }
 
-    private func end(_ runs: [UInt8], on link: Int, flushes: Bool, _ result: Result<StoreResponse, RPCError>) {
-        if flushes { links[link].flushes.inFlight -= 1 } else { links[link].entries.inFlight -= 1 }
-        links[link].bytesInFlight -= runs.count
+    private func end(_ runs: [Run], bytes: Int, on link: Int, flushes: Bool, _ result: Result<StoreResponse, RPCError>)
+    {
+        withChannel(of: link, flushes: flushes) { channel in
+            channel.inFlight -= 1
+            channel.bytesInFlight -= bytes
+        }
         let positions = (try? result.get())?.positions ?? []
         var (offset, isCurrent, hasFailed, hasStored) = (0, false, false, false)
-        runs.withUnsafeBytes { runs in
-            _ = Run.forEach(in: runs) { run, _ in
-                var position = StreamPosition()
-                if offset + MemoryLayout<StreamPosition>.size <= positions.count {
-                    position = positions.withUnsafeBytes {
-                        $0.loadUnaligned(fromByteOffset: offset, as: StreamPosition.self)
-                    }
+        for run in runs {
+            var position = StreamPosition()
+            if offset + MemoryLayout<StreamPosition>.size <= positions.count {
+                position = positions.withUnsafeBytes {
+                    $0.loadUnaligned(fromByteOffset: offset, as: StreamPosition.self)
                 }
-                offset += MemoryLayout<StreamPosition>.size
-                guard handler.withStream(Int(run.shard), { $0.take(position, for: run, from: link) }) else { return }
-                isCurrent = true
-                if run.entryBytes > 0 { hasStored = true }
-                if position.view != run.view || position.last < run.sent { hasFailed = true }
             }
+            offset += MemoryLayout<StreamPosition>.size
+            guard handler.withStream(Int(run.shard), { $0.take(position, for: run, from: link) }) else { continue }
+            isCurrent = true
+            if run.entryBytes > 0 { hasStored = true }
+            if position.view != run.view || position.last < run.sent { hasFailed = true }
         }
         dueAt = .zero
         guard hasFailed else {

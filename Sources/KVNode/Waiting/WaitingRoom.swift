@@ -178,7 +178,7 @@ final class WaitingRoom {
 
     /// The waiter runs when this replica has committed the version, or has ended.
     func hold(_ waiter: Waiter, until version: Version, of shard: Int, generation: UInt64) {
-        if holders[shard] == nil { handler.look(at: shard) }
+        handler.look(at: shard)
         holders[shard, default: []].append((waiter.number, version, generation))
     }
 

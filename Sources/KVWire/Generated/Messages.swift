@@ -1153,25 +1153,31 @@ package struct WatchResponse: GeneratedMessage, Hashable {
     /// The cluster cannot know what was deleted since the cursor. Forget what you know of the keys, and begin again with
     /// an empty cursor and with_existing.
     package var beginAgain: Bool
+    /// This answer and those before it have reported all values that with_existing asked for. An answer leaves as soon as
+    /// that is so, even without a change.
+    package var isExistingComplete: Bool
 
     package init(
         changes: [WatchResponse.Change] = [],
         cursor: [UInt8] = [],
-        beginAgain: Bool = false
+        beginAgain: Bool = false,
+        isExistingComplete: Bool = false
     ) {
         self.changes = changes
         self.cursor = cursor
         self.beginAgain = beginAgain
+        self.isExistingComplete = isExistingComplete
     }
 
     package init(_ message: Kv__WatchResponse) {
         self.changes = UnsafeBufferPointer(start: message.changes, count: message.n_changes).map { WatchResponse.Change($0!.pointee) }
         self.cursor = [UInt8](message.cursor.view)
         self.beginAgain = message.begin_again != 0
+        self.isExistingComplete = message.existing_complete != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 17
+        var count = 20
         count += 7 * self.changes.count
         for element in self.changes { count += element.maxEncodedBytes }
         count += self.cursor.count
@@ -1194,6 +1200,7 @@ package struct WatchResponse: GeneratedMessage, Hashable {
         message.changes = arena.list(self.changes) { element, arena in element.stored(in: &arena) }
         message.cursor = self.cursor.viewed
         message.begin_again = self.beginAgain ? 1 : 0
+        message.existing_complete = self.isExistingComplete ? 1 : 0
         return message
     }
 }
@@ -1639,6 +1646,10 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var load: [LoadSample]
     /// The cluster's settings, as this node knows them.
     package var settings: SettingsReport?
+    /// All that counts against --max-memory. memory_bytes is the sum of the records and the tombstones.
+    package var memoryParts: [MemoryPart]
+    /// --max-memory; 0 = unlimited. memory_limit_bytes is the share that records may take.
+    package var memoryBudgetBytes: Int
 
     package init(
         node: String = "",
@@ -1657,7 +1668,9 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         problems: [ProblemReport] = [],
         peers: [PeerStatus] = [],
         load: [LoadSample] = [],
-        settings: SettingsReport? = nil
+        settings: SettingsReport? = nil,
+        memoryParts: [MemoryPart] = [],
+        memoryBudgetBytes: Int = 0
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -1676,6 +1689,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.peers = peers
         self.load = load
         self.settings = settings
+        self.memoryParts = memoryParts
+        self.memoryBudgetBytes = memoryBudgetBytes
     }
 
     package init(_ message: Kv__GetStatusResponse) {
@@ -1696,10 +1711,12 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.peers = UnsafeBufferPointer(start: message.peers, count: message.n_peers).map { PeerStatus($0!.pointee) }
         self.load = UnsafeBufferPointer(start: message.load, count: message.n_load).map { LoadSample($0!.pointee) }
         self.settings = message.settings == nil ? nil : SettingsReport(message.settings!.pointee)
+        self.memoryParts = UnsafeBufferPointer(start: message.memory_parts, count: message.n_memory_parts).map { MemoryPart($0!.pointee) }
+        self.memoryBudgetBytes = Int(clamping: message.memory_budget_bytes)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 132
+        var count = 149
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -1715,6 +1732,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         count += 7 * self.load.count
         for element in self.load { count += element.maxEncodedBytes }
         count += self.settings?.maxEncodedBytes ?? 0
+        count += 7 * self.memoryParts.count
+        for element in self.memoryParts { count += element.maxEncodedBytes }
         return count
     }
 
@@ -1751,6 +1770,9 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.n_load = self.load.count
         message.load = arena.list(self.load) { element, arena in element.stored(in: &arena) }
         message.settings = self.settings?.stored(in: &arena)
+        message.n_memory_parts = self.memoryParts.count
+        message.memory_parts = arena.list(self.memoryParts) { element, arena in element.stored(in: &arena) }
+        message.memory_budget_bytes = UInt64(clamping: self.memoryBudgetBytes)
         return message
     }
 }
@@ -2062,6 +2084,48 @@ package struct LoadSample: GeneratedMessage, Hashable {
 }
 
 /// What clients and other nodes hold of a server.
+package struct MemoryPart: GeneratedMessage, Hashable {
+    /// records, tombstones, replication, calls, waiters, connections or log.
+    package var name: String
+    package var bytes: Int
+
+    package init(
+        name: String = "",
+        bytes: Int = 0
+    ) {
+        self.name = name
+        self.bytes = bytes
+    }
+
+    package init(_ message: Kv__MemoryPart) {
+        self.name = String(cString: message.name!)
+        self.bytes = Int(clamping: message.bytes)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 17
+        count += self.name.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__MemoryPart {
+        var message = Kv__MemoryPart()
+        kv__memory_part__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__MemoryPart {
+        var message = Self.blank
+        message.name = arena.text(self.name)
+        message.bytes = UInt64(clamping: self.bytes)
+        return message
+    }
+}
+
 package struct ConnectionUsage: GeneratedMessage, Hashable {
     package var count: Int
     package var limit: Int
@@ -3499,6 +3563,172 @@ extension GetPositionsResponse {
             message.mixed = self.isMixed ? 1 : 0
             message.newest_version = self.newestVersion.rawValue
             message.has_witnessed_sets = self.hasWitnessedSets ? 1 : 0
+            return message
+        }
+    }
+}
+
+/// A replica holds reads or watches until these versions are committed. The primary answers at once with the commits
+/// that it has, and sends the others in a Store as soon as it has them.
+package struct GetCommitsRequest: GeneratedMessage, Hashable {
+    package var shards: [GetCommitsRequest.Wanted]
+
+    package init(
+        shards: [GetCommitsRequest.Wanted] = []
+    ) {
+        self.shards = shards
+    }
+
+    package init(_ message: Kv__GetCommitsRequest) {
+        self.shards = UnsafeBufferPointer(start: message.shards, count: message.n_shards).map { GetCommitsRequest.Wanted($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 7
+        count += 7 * self.shards.count
+        for element in self.shards { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetCommitsRequest {
+        var message = Kv__GetCommitsRequest()
+        kv__get_commits_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetCommitsRequest {
+        var message = Self.blank
+        message.n_shards = self.shards.count
+        message.shards = arena.list(self.shards) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+extension GetCommitsRequest {
+    package struct Wanted: GeneratedMessage, Hashable {
+        package var shard: Int
+        package var version: Version
+
+        package init(
+            shard: Int = 0,
+            version: Version = .none
+        ) {
+            self.shard = shard
+            self.version = version
+        }
+
+        package init(_ message: Kv__GetCommitsRequest__Wanted) {
+            self.shard = Int(clamping: message.shard)
+            self.version = Version(rawValue: message.version)
+        }
+
+        package var maxEncodedBytes: Int {
+            22
+        }
+
+        @inline(__always)
+        static var blank: Kv__GetCommitsRequest__Wanted {
+            var message = Kv__GetCommitsRequest__Wanted()
+            kv__get_commits_request__wanted__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__GetCommitsRequest__Wanted {
+            var message = Self.blank
+            message.shard = Int32(clamping: self.shard)
+            message.version = self.version.rawValue
+            return message
+        }
+    }
+}
+
+package struct GetCommitsResponse: GeneratedMessage, Hashable {
+    /// Shards of which the node is not the primary are left out.
+    package var commits: [GetCommitsResponse.Commit]
+
+    package init(
+        commits: [GetCommitsResponse.Commit] = []
+    ) {
+        self.commits = commits
+    }
+
+    package init(_ message: Kv__GetCommitsResponse) {
+        self.commits = UnsafeBufferPointer(start: message.commits, count: message.n_commits).map { GetCommitsResponse.Commit($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 7
+        count += 7 * self.commits.count
+        for element in self.commits { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetCommitsResponse {
+        var message = Kv__GetCommitsResponse()
+        kv__get_commits_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetCommitsResponse {
+        var message = Self.blank
+        message.n_commits = self.commits.count
+        message.commits = arena.list(self.commits) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+extension GetCommitsResponse {
+    package struct Commit: GeneratedMessage, Hashable {
+        package var shard: Int
+        package var view: UInt64
+        package var version: Version
+
+        package init(
+            shard: Int = 0,
+            view: UInt64 = 0,
+            version: Version = .none
+        ) {
+            self.shard = shard
+            self.view = view
+            self.version = version
+        }
+
+        package init(_ message: Kv__GetCommitsResponse__Commit) {
+            self.shard = Int(clamping: message.shard)
+            self.view = message.view
+            self.version = Version(rawValue: message.version)
+        }
+
+        package var maxEncodedBytes: Int {
+            32
+        }
+
+        @inline(__always)
+        static var blank: Kv__GetCommitsResponse__Commit {
+            var message = Kv__GetCommitsResponse__Commit()
+            kv__get_commits_response__commit__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__GetCommitsResponse__Commit {
+            var message = Self.blank
+            message.shard = Int32(clamping: self.shard)
+            message.view = self.view
+            message.version = self.version.rawValue
             return message
         }
     }

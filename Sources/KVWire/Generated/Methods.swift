@@ -50,6 +50,8 @@ extension Method {
     @inlinable public static var passOn: Method { Method(rawValue: 0x0104) }
     /// `kv.Peer.GetPositions`.
     @inlinable public static var getPositions: Method { Method(rawValue: 0x0105) }
+    /// `kv.Peer.GetCommits`.
+    @inlinable public static var getCommits: Method { Method(rawValue: 0x0106) }
 }
 
 extension GetRequest: RequestMessage {
@@ -160,4 +162,9 @@ extension GatherRequest: RequestMessage {
 extension GetPositionsRequest: RequestMessage {
     package typealias Response = GetPositionsResponse
     package static var method: Method { .getPositions }
+}
+
+extension GetCommitsRequest: RequestMessage {
+    package typealias Response = GetCommitsResponse
+    package static var method: Method { .getCommits }
 }

@@ -72,7 +72,7 @@ struct AccessTests {
     ]
     private static let forKnownCallers: Set<Method> = [.getStatus, .getShardMap, .getView]
     private static let forEverybody: Set<Method> = [.authenticate, .introduce]
-    private static let forServers: Set<Method> = [.heartbeat, .store, .gather, .passOn, .getPositions]
+    private static let forServers: Set<Method> = [.heartbeat, .store, .gather, .passOn, .getPositions, .getCommits]
 
     private static func isRefused(_ code: StatusCode?) -> Bool {
         code == .permissionDenied || code == .unauthenticated

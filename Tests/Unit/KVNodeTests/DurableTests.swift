@@ -109,6 +109,23 @@ import Testing
         }
     }
 
+    @Test func aWriteAndItsFlushTravelInOneStore() throws {
+        let replicas = Replicas(hasDisks: true)
+        _ = replicas.n1.submit(replicas.set([1], [1]))
+        let stores = try replicas.n1.world.takeSent(to: ["n2"]).map { try StoreRequest(decoding: $0.payload) }
+        #expect(stores.count == 1 && stores[0].flushes && stores[0].runs.count > MemoryLayout<Run>.size)
+    }
+
+    /// No clock moves, and no disk flushes.
+    @Test(arguments: 0..<2) func aReadOfADurableWriteWaitsForNoDisk(at index: Int) {
+        let replicas = Replicas(hasDisks: true)
+        let write = replicas.n1.submit(replicas.set([1], [1]))
+        replicas.deliver(from: replicas.n1, to: replicas.all)
+        let read = replicas.all[index].submit(GetRequest(key: [1]))
+        while replicas.all.map({ replicas.deliver(from: $0, to: replicas.all) }).contains(true) {}
+        #expect(read.response?.value == [1] && write.isWaiting)
+    }
+
     @Test(arguments: 0..<3) func aWriteAndItsRepetitionWaitForEveryDisk(slow: Int) {
         let replicas = Replicas(hasDisks: true)
         let request = replicas.set([1], [1])
@@ -118,7 +135,7 @@ import Testing
         var plain = replicas.set([2], [2])
         plain.durability = .memory
         let (repeated, other) = (replicas.n1.submit(request), replicas.n1.submit(plain))
-        replicas.settle()
+        replicas.settleCommits()
         #expect(write.isWaiting && repeated.isWaiting)
         #expect(other.response != nil && replicas.n2.submit(GetRequest(key: [1])).response?.value == [1])
         replicas.all[slow].node.flushLog()

@@ -113,6 +113,13 @@ final class Replicas {
         }
     }
 
+    /// `settle`, and then the commits that nobody has asked for arrive too.
+    func settleCommits() {
+        settle()
+        pass(milliseconds: StreamSender.commitDelay.upperBound)
+        settle()
+    }
+
     /// Moves all clocks, and runs all timers.
     func pass(milliseconds: UInt64) {
         for server in all {
@@ -136,6 +143,8 @@ final class Replicas {
     func store(_ key: [UInt8], _ value: [UInt8], ttl: Int64 = 0) {
         let write = n1.submit(set(key, value, ttl: ttl))
         settle()
+        n1.node.withStream(key.withUnsafeBytes(n1.node.cluster.routing.shard(of:))) { $0.announceCommit(of: $0.last) }
+        while all.map({ deliver(from: $0, to: all) }).contains(true) {}
         precondition(write.response != nil, "a write to a shard that is well succeeds")
     }
 }

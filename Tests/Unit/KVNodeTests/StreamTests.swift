@@ -26,7 +26,7 @@ import Testing
         // The opening entry is the view's first.
         #expect(write.response?.version == Version(view: 2, count: 2))
         #expect(n1.tailBytes == 0 && n2.tailBytes > 0)
-        replicas.settle()
+        replicas.settleCommits()
         #expect(replicas.all.allSatisfy { $0.commit == n1.last && $0.tailBytes == 0 })
     }
 
@@ -50,6 +50,26 @@ import Testing
         #expect(reads.allSatisfy { $0.response?.value == [2] } && pages.allSatisfy { $0.response?.values.count == 2 })
         #expect(write.response == MutationResponse() && repeated.response == MutationResponse())
         #expect(failed.response == MutationResponse(isConditionFailed: true, version: n1.record([1])!.version))
+    }
+
+    /// No clock moves in this test.
+    @Test(arguments: [false, true]) func aReplicaThatHoldsAReadAsksForTheCommit(isCommitted: Bool) {
+        let write = n1.submit(replicas.set([1], [1]))
+        replicas.deliver(from: n1, to: isCommitted ? [n2, n3] : [n2])
+        let read = n2.submit(GetRequest(key: [1]))
+        replicas.deliver(from: n2, to: [n1])
+        #expect(read.isWaiting == !isCommitted && write.isWaiting == !isCommitted)
+        while replicas.deliver(from: n1, to: [n2, n3]) {}
+        #expect(read.response?.value == [1])
+    }
+
+    @Test func aCommitThatNobodyWaitsForTakesNoStoreOfItsOwnAtFirst() {
+        _ = n1.submit(replicas.set([1], [1]))
+        replicas.deliver(from: n1, to: [n2, n3])
+        n1.now += StreamSender.commitDelay.upperBound - 1
+        #expect(!replicas.deliver(from: n1, to: [n2, n3]) && n2.commit < n2.last)
+        n1.now += 1
+        #expect(replicas.deliver(from: n1, to: [n2, n3]) && n2.commit == n2.last)
     }
 
     @Test func laterWritesDoNotHoldUpARead() {
@@ -105,7 +125,7 @@ import Testing
         stores[0].complete(.failure(.connectionLost))
         for store in stores.dropFirst() { store.complete(.success(n2.answer(to: n2.submit(.store, store.payload))!)) }
         #expect(n2.record([1])?.value == (hasArrived ? [3] : nil), "nothing is applied behind a gap")
-        replicas.settle()
+        replicas.settleCommits()
         #expect(writes.allSatisfy { $0.response != nil })
         #expect(replicas.all.allSatisfy { $0.record([1])?.value == [3] && $0.commit == n1.last && $0.tailBytes == 0 })
     }
@@ -138,7 +158,7 @@ import Testing
         let (n1, large) = (replicas.n1, [UInt8](repeating: 1, count: 300_000))
         for shard in [1, 2] { for _ in 0..<24 { _ = n1.submit(replicas.set(n1.key(shard: shard), large)) } }
         let first = n1.world.takeSent(to: ["n2"])
-        #expect(first.count == 16)
+        #expect(first.count == 14, "4 MiB are under way")
         for store in first {
             store.complete(.success(replicas.n2.answer(to: replicas.n2.submit(.store, store.payload))!))
         }

@@ -40,7 +40,7 @@ import Testing
         let set = replicas.set([1], [1])
         for server in replicas.all { _ = isTaken(set, by: server) }
         #expect(n2.submit(GetShardContentsRequest(shard: 1)).error?.reason == .notReady)
-        replicas.settle()
+        replicas.settleCommits()
         #expect(n2.submit(GetShardContentsRequest(shard: 1)).response?.values.count == 1)
     }
 

@@ -106,10 +106,11 @@ struct MethodTests {
             (.introduce, "kv.Peer.Introduce"), (.heartbeat, "kv.Peer.Heartbeat"), (.store, "kv.Peer.Store"),
             (.gather, "kv.Peer.Gather"), (.passOn, "kv.Peer.PassOn"),
             (.getPositions, "kv.Peer.GetPositions"),
+            (.getCommits, "kv.Peer.GetCommits"),
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))
-        let numbers = Array(0...17) + Array(0x100...0x105) as [UInt16]
+        let numbers = Array(0...17) + Array(0x100...0x106) as [UInt16]
         #expect(Method.all.map(\.method.rawValue) == numbers)
     }
 }

@@ -159,6 +159,7 @@ enum VectorMessages {
         "StoreRequest": StoreRequest.self, "StoreResponse": StoreResponse.self,
         "GatherRequest": GatherRequest.self, "GatherResponse": GatherResponse.self,
         "GetPositionsRequest": GetPositionsRequest.self, "GetPositionsResponse": GetPositionsResponse.self,
+        "GetCommitsRequest": GetCommitsRequest.self, "GetCommitsResponse": GetCommitsResponse.self,
     ]
 
     /// Further messages of which the vectors set all fields.
@@ -254,7 +255,8 @@ extension MessageFields {
             client: call.number("client"),
             number: call.number("number"),
             firstOpen: call.number("first_open"),
-            began: call.number("began_ms")
+            began: call.number("began_ms"),
+            lane: call.number("lane")
         )
     }
 

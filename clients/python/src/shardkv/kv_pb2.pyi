@@ -26,16 +26,18 @@ class AuthenticateResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class CallId(_message.Message):
-    __slots__ = ["began_ms", "client", "first_open", "number"]
+    __slots__ = ["began_ms", "client", "first_open", "lane", "number"]
     BEGAN_MS_FIELD_NUMBER: _ClassVar[int]
     CLIENT_FIELD_NUMBER: _ClassVar[int]
     FIRST_OPEN_FIELD_NUMBER: _ClassVar[int]
+    LANE_FIELD_NUMBER: _ClassVar[int]
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     began_ms: int
     client: int
     first_open: int
+    lane: int
     number: int
-    def __init__(self, client: _Optional[int] = ..., number: _Optional[int] = ..., first_open: _Optional[int] = ..., began_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, client: _Optional[int] = ..., number: _Optional[int] = ..., first_open: _Optional[int] = ..., began_ms: _Optional[int] = ..., lane: _Optional[int] = ...) -> None: ...
 
 class ChangeSettingsRequest(_message.Message):
     __slots__ = ["durability", "max_key_bytes", "max_value_bytes"]
@@ -136,6 +138,34 @@ class GatherResponse(_message.Message):
     entries: bytes
     now_ms: int
     def __init__(self, entries: _Optional[bytes] = ..., now_ms: _Optional[int] = ...) -> None: ...
+
+class GetCommitsRequest(_message.Message):
+    __slots__ = ["shards"]
+    class Wanted(_message.Message):
+        __slots__ = ["shard", "version"]
+        SHARD_FIELD_NUMBER: _ClassVar[int]
+        VERSION_FIELD_NUMBER: _ClassVar[int]
+        shard: int
+        version: int
+        def __init__(self, shard: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    shards: _containers.RepeatedCompositeFieldContainer[GetCommitsRequest.Wanted]
+    def __init__(self, shards: _Optional[_Iterable[_Union[GetCommitsRequest.Wanted, _Mapping]]] = ...) -> None: ...
+
+class GetCommitsResponse(_message.Message):
+    __slots__ = ["commits"]
+    class Commit(_message.Message):
+        __slots__ = ["shard", "version", "view"]
+        SHARD_FIELD_NUMBER: _ClassVar[int]
+        VERSION_FIELD_NUMBER: _ClassVar[int]
+        VIEW_FIELD_NUMBER: _ClassVar[int]
+        shard: int
+        version: int
+        view: int
+        def __init__(self, shard: _Optional[int] = ..., view: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+    COMMITS_FIELD_NUMBER: _ClassVar[int]
+    commits: _containers.RepeatedCompositeFieldContainer[GetCommitsResponse.Commit]
+    def __init__(self, commits: _Optional[_Iterable[_Union[GetCommitsResponse.Commit, _Mapping]]] = ...) -> None: ...
 
 class GetPositionsRequest(_message.Message):
     __slots__ = ["shards"]
@@ -265,15 +295,17 @@ class GetStatusRequest(_message.Message):
     def __init__(self, with_load: bool = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["cluster", "connections", "draining", "load", "map_epoch", "map_error", "memory_bytes", "memory_limit_bytes", "node", "num_shards", "peers", "problems", "registry", "server_version", "settings", "shards", "uptime_ms"]
+    __slots__ = ["cluster", "connections", "draining", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "settings", "shards", "uptime_ms"]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
     MAP_EPOCH_FIELD_NUMBER: _ClassVar[int]
     MAP_ERROR_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BUDGET_BYTES_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MEMORY_LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_PARTS_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     NUM_SHARDS_FIELD_NUMBER: _ClassVar[int]
     PEERS_FIELD_NUMBER: _ClassVar[int]
@@ -289,8 +321,10 @@ class GetStatusResponse(_message.Message):
     load: _containers.RepeatedCompositeFieldContainer[LoadSample]
     map_epoch: int
     map_error: str
+    memory_budget_bytes: int
     memory_bytes: int
     memory_limit_bytes: int
+    memory_parts: _containers.RepeatedCompositeFieldContainer[MemoryPart]
     node: str
     num_shards: int
     peers: _containers.RepeatedCompositeFieldContainer[PeerStatus]
@@ -300,7 +334,7 @@ class GetStatusResponse(_message.Message):
     settings: Settings
     shards: _containers.RepeatedCompositeFieldContainer[ShardStatus]
     uptime_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ...) -> None: ...
 
 class GetViewRequest(_message.Message):
     __slots__ = ["shard"]
@@ -465,6 +499,14 @@ class Member(_message.Message):
     node: str
     port: int
     def __init__(self, node: _Optional[str] = ..., address: _Optional[str] = ..., port: _Optional[int] = ..., incarnation: _Optional[int] = ...) -> None: ...
+
+class MemoryPart(_message.Message):
+    __slots__ = ["bytes", "name"]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    bytes: int
+    name: str
+    def __init__(self, name: _Optional[str] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class PeerStatus(_message.Message):
     __slots__ = ["ended", "heard", "lost", "node", "reached", "unstable"]
@@ -783,7 +825,7 @@ class WatchRequest(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., is_prefix: bool = ..., cursor: _Optional[bytes] = ..., after: _Optional[int] = ..., with_existing: bool = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class WatchResponse(_message.Message):
-    __slots__ = ["begin_again", "changes", "cursor"]
+    __slots__ = ["begin_again", "changes", "cursor", "existing_complete"]
     class Change(_message.Message):
         __slots__ = ["deleted", "key", "ttl_ms_remaining", "value", "version"]
         DELETED_FIELD_NUMBER: _ClassVar[int]
@@ -800,10 +842,12 @@ class WatchResponse(_message.Message):
     BEGIN_AGAIN_FIELD_NUMBER: _ClassVar[int]
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
+    EXISTING_COMPLETE_FIELD_NUMBER: _ClassVar[int]
     begin_again: bool
     changes: _containers.RepeatedCompositeFieldContainer[WatchResponse.Change]
     cursor: bytes
-    def __init__(self, changes: _Optional[_Iterable[_Union[WatchResponse.Change, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., begin_again: bool = ...) -> None: ...
+    existing_complete: bool
+    def __init__(self, changes: _Optional[_Iterable[_Union[WatchResponse.Change, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., begin_again: bool = ..., existing_complete: bool = ...) -> None: ...
 
 class WriteResponse(_message.Message):
     __slots__ = ["condition_failed", "counter", "results", "ticket", "ttl_ms_remaining", "value", "version", "was_found"]
