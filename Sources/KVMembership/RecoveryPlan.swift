@@ -82,9 +82,9 @@ struct RecoveryPlan: Sendable {
             && restarted >= max(1, min(view.minMembers, view.members.count))
 
         let needsDisks = vouchers.isEmpty && !writeOffs.missingDisks && known.keeps(.missingDisks)
-        missingDisks =
-            holders.filter { needsDisks && $0.hasDisk && !roster.hasCopy($0) && !writeOffs.nodes.contains($0.node) }
-            .map(\.node).sorted()
+        let better = holders + former.filter { $0.leftIn > 0 }.map(\.replica)
+        let missing = better.filter { needsDisks && $0.hasDisk && !roster.hasCopy($0) }
+        missingDisks = Set(missing.map(\.node)).subtracting(writeOffs.nodes).sorted()
 
         self.winner = winner
         leavesGap = winner?.loss != nil || unseen.contains { $0.hasDisk || !roster.isOver($0) }

@@ -25,7 +25,9 @@ struct Holders {
     /// When each node was last a member; `.max` = it is one.
     private(set) var lastMemberships: [String: UInt64] = [:]
     /// The nodes that have been joining since they were last members.
-    private(set) var catchingUp: Set<String> = []
+    private var catchingUp: Set<String> = []
+    /// The same for volumes, which a node may be without for a while.
+    private var catchingUpVolumes: [SimulatedDisk] = []
     /// The nodes from which a map has taken the shard. A node may act on that map after the next one is in force.
     private var released: Set<String> = []
 
@@ -37,6 +39,7 @@ struct Holders {
         let (now, wanted) = (cluster.instant(), cluster.map?.members(of: shard) ?? [])
         released.formUnion(Set(view.replicas.map(\.node)).subtracting(wanted))
         catchingUp.formUnion(view.joining.map(\.node))
+        catchingUpVolumes += view.joining.compactMap { cluster.volumes[$0.process] }
         lastMemberships = lastMemberships.mapValues { min($0, now) }
         holders = holders.filter { name, holder in
             if view.member(name) != nil { return true }
@@ -51,6 +54,7 @@ struct Holders {
         for member in view.members where isOpen {
             lastMemberships[member.node] = .max
             catchingUp.remove(member.node)
+            catchingUpVolumes.removeAll { $0 === cluster.volumes[member.process] }
             holders[member.node] = Holder(process: member.process, disk: cluster.volumes[member.process])
         }
     }
@@ -60,6 +64,11 @@ struct Holders {
         let listed = view.replicas.map(\.node) + view.formerNodes
         holders = holders.filter { wanted.contains($0.key) || listed.contains($0.key) }
         released.formUnion(Set(listed).subtracting(wanted))
+    }
+
+    /// Whether the copy that the node has now has begun to catch up since it was a member's.
+    func isCatchingUp(_ node: String, in cluster: SimulatedCluster) -> Bool {
+        catchingUp.contains(node) || catchingUpVolumes.contains { $0 === cluster.disks[node] }
     }
 
     /// A volume that is not mounted counts, because the shard can wait for it.

@@ -124,7 +124,9 @@ final class ShardChecker {
     private func checkMixedCopy(on node: String, stream: UInt64) {
         let subject = "is no prefix of its stream after the recovery of view \(stream)"
         guard pending.reported >= .mixedCopy else { return fail("\(subject), and does not report it") }
-        guard holders.catchingUp.contains(node) else { return fail("\(subject), though \(node) was not catching up") }
+        guard holders.isCatchingUp(node, in: cluster) else {
+            return fail("\(subject), though \(node) was not catching up")
+        }
         let until = holders.lastMemberships[node] ?? 0
         let better = pending.copies.first { $0.node != node && $0.hasAllLevels && !$0.mayBeMixed && $0.until > until }
         if let better, !pending.hasWaited { fail("\(subject), though \(better.node) has a newer exact copy") }

@@ -87,6 +87,14 @@ import Testing
         #expect(outcome(plan(older, reports, without: ["n3"])) == "n1 mixedCopy")
     }
 
+    @Test mutating func aFormerMembersMissingVolumeIsAwaitedWhileItMayHaveMore() {
+        known.restart("n1", "n2", hasDisk: false)
+        var view = ShardView.make(7, ["n3"], former: ["n1": 5, "n2": 6])
+        view.lastWritable = 7
+        #expect(outcome(plan(view, ["n1": at(0, 0), "n2": at(0, 0)], without: ["n3"])) == "misses n1 and n2")
+        #expect(outcome(plan(view, ["n1": at(5, 2), "n2": at(0, 0)], without: ["n3"])) == "misses n2")
+    }
+
     @Test mutating func missingVolumesAreAwaitedUnlessADiskVouches() {
         known.restart("n1", "n2", hasDisk: false)
         known.restart("n3")
