@@ -11,6 +11,8 @@ final class CallIDs: Sendable {
     private let base: UInt64
     private let time: any ClientTime
     private let series = Mutex<[Int: CallSeries]>([:])
+    /// How many lanes there are, and those that no open call has.
+    private let lanes = Mutex<(count: UInt64, spare: [UInt64])>((0, []))
 
     init(time: any ClientTime, random: RandomSource) {
         base = max(1 << 32, random.next())
@@ -21,13 +23,20 @@ final class CallIDs: Sendable {
     func begin(_ shard: Int) -> CallID {
         let now = time.wallMilliseconds
         let client = base ^ UInt64(truncatingIfNeeded: shard - 1)
-        return series.withLock { $0[shard, default: CallSeries()].begin(client: client, now: now) }
+        var call = series.withLock { $0[shard, default: CallSeries()].begin(client: client, now: now) }
+        call.lane = lanes.withLock { lanes in
+            if let spare = lanes.spare.popLast() { return spare }
+            lanes.count += 1
+            return (base &+ lanes.count) &* 0x9E37_79B9_7F4A_7C15
+        }
+        return call
     }
 
     /// Closes the call in the series that gave its id. A newer map may have another shard for its key.
     func end(_ call: CallID) {
         let shard = Int(truncatingIfNeeded: call.client ^ base) &+ 1
         series.withLock { $0[shard]?.end(call) }
+        lanes.withLock { $0.spare.append(call.lane) }
     }
 
     /// Takes in a refusal with the reason `tooOld`, so that the shard accepts the next call.

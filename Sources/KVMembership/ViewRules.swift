@@ -133,8 +133,9 @@ struct ViewRules {
         return .change(next)
     }
 
-    /// R9: a copy is mixed while it catches up. So while a shard lacks its minimum, as after a recovery, only as many of
-    /// the copies with all acknowledged writes catch up as it needs. The others stay exact, in case its member is lost.
+    /// R9: a copy is mixed while it catches up. So while a shard lacks its minimum, as after a recovery, only as many
+    /// of the copies with all acknowledged writes catch up as it needs. The others stay exact, in case its member is
+    /// lost.
     private func keepsSpareCopy(in view: ShardView) -> Bool {
         guard view.hasTooFewMembers, known.now < replica.learnedAt + known.times.absence else { return false }
         let complete = view.former.filter { $0.leftIn > view.lastWritable && roster.hasCopy($0.replica) }.map(

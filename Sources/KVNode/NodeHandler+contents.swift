@@ -25,7 +25,7 @@ extension NodeHandler {
         }
         if let copy = request.copy {
             // R9: only a member that knows the joining replica.
-            guard isMember, view >= copy.view || node.ablations.contains(.copyView) else {
+            guard isMember, view >= copy.view else {
                 throw node.directory.notReady(shard)
             }
         } else if !mayShow(request, isRouted: frame.isRouted, now: now) {
@@ -131,8 +131,8 @@ extension NodeHandler {
             let count =
                 cursor.position > 0
                 ? Int(clamping: cursor.position)
-                : stream.calls.partCount(partBytes: min(4 << 20, settings.maxResponseBytes / 4))
-            response.calls = stream.calls.part(Int(cursor.stripe), of: count)
+                : stream.calls.partCount(partBytes: min(4 << 20, settings.maxResponseBytes / 4), in: stream.store)
+            response.calls = stream.calls.part(Int(cursor.stripe), of: count, in: stream.store)
             if Int(cursor.stripe) + 1 < count {
                 let next = ScanCursor(stripe: cursor.stripe &+ 1, position: UInt64(count))
                 response.nextPageToken = PageToken(incarnation: node.process, store: generation, cursor: next).bytes

@@ -38,24 +38,25 @@ extension NodeHandler {
         return pause
     }
 
+    /// It runs under the shard's lock, because it moves records, and a write borrows them.
     private func sweep(_ shard: Int, lag: UInt64, budget: Int, now: MonotonicTime) -> SweepResult? {
-        let (store, removable, mayExpire) = withStream(shard) {
-            ($0.store, $0.removableTombstones, $0.role.isPrimary && $0.hasRoom)
+        withStream(shard) { stream in
+            let mayExpire = stream.role.isPrimary && stream.hasRoom
+            var (keys, bytes) = ([[UInt8]](), 0)
+            let result = stream.store?.sweep(
+                now: now.milliseconds,
+                tombstoneRetentionMilliseconds: Sweeper.tombstoneRetentionMilliseconds,
+                removable: stream.removableTombstones,
+                maxExpiryLagMilliseconds: lag,
+                budget: budget
+            ) { key in
+                guard mayExpire, bytes < Self.maxExpiredBytes else { return false }
+                keys.append(Array(key))
+                bytes += key.count
+                return true
+            }
+            if !keys.isEmpty { stream.expire(keys, context(now)) }
+            return result
         }
-        var (keys, bytes) = ([[UInt8]](), 0)
-        let result = store?.sweep(
-            now: now.milliseconds,
-            tombstoneRetentionMilliseconds: Sweeper.tombstoneRetentionMilliseconds,
-            removable: removable,
-            maxExpiryLagMilliseconds: lag,
-            budget: budget
-        ) { key in
-            guard mayExpire, bytes < Self.maxExpiredBytes else { return false }
-            keys.append(Array(key))
-            bytes += key.count
-            return true
-        }
-        if !keys.isEmpty { withStream(shard) { $0.expire(keys, context(now)) } }
-        return result
     }
 }

@@ -69,23 +69,26 @@ extension Stripe {
     }
 
     /// Gives the key's value a new version and deadline, if it has the version `previous`.
-    func renew(
+    /// - Returns: `superseded` if the key has another record, or none.
+    @discardableResult
+    package func renew(
         _ key: UnsafeRawBufferPointer,
         hash: UInt64,
         fingerprint: UInt64,
         from previous: Version,
         to version: Version,
         expiresAt: UInt64
-    ) {
-        guard let slot = slot(key, hash: hash) else { return }
+    ) -> MergeOutcome {
+        guard let slot = slot(key, hash: hash) else { return .superseded(.none) }
         let (entry, old) = (slot.pointee.entry, slot.pointee.entry.header.pointee)
-        guard old.isLive, old.version == previous else { return }
+        guard old.isLive, old.version == previous else { return .superseded(old.version) }
         var header = old
         (header.version, header.deadline) = (version, expiresAt)
         entry.header.pointee = header
         slot.pointee = Slot(entry, tag: slot.pointee.tag, time: SlotTime(header))
         state.pointee.digests.replace(old, with: header, fingerprint)
         Segment(reference(hash))?.header.pointee.note(header)
+        return .stored
     }
 
     private func insert(

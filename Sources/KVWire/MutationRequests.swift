@@ -40,6 +40,27 @@ extension TransactRequest.Operation {
     }
 }
 
+extension GeneratedMessage {
+    fileprivate func withCMessage<Result>(_ body: (UnsafePointer<CMessage>) -> Result) -> Result {
+        defer { withExtendedLifetime(self) {} }
+        return Arena.withRoomForPacking { arena in body(stored(in: &arena)) }
+    }
+}
+
+extension SetRequest {
+    /// Lends the request as protobuf-c would have unpacked it.
+    package func withUnpacked<Result>(_ body: (UnsafePointer<Kv__SetRequest>) -> Result) -> Result {
+        withCMessage(body)
+    }
+}
+
+extension LockRequest {
+    /// Lends the request as protobuf-c would have unpacked it.
+    package func withUnpacked<Result>(_ body: (UnsafePointer<Kv__LockRequest>) -> Result) -> Result {
+        withCMessage(body)
+    }
+}
+
 /// A SetRequest that travels under another method.
 package protocol WrappedSetRequest: RequestMessage {
     var set: SetRequest { get }

@@ -53,6 +53,22 @@ package final class RequestDecoder {
         kv__delete_request__unpack(allocator, payload.count, payload.start)
     }
 
+    package func increment(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__IncrementRequest>? {
+        kv__increment_request__unpack(allocator, payload.count, payload.start)
+    }
+
+    package func touch(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__TouchRequest>? {
+        kv__touch_request__unpack(allocator, payload.count, payload.start)
+    }
+
+    package func transact(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__TransactRequest>? {
+        kv__transact_request__unpack(allocator, payload.count, payload.start)
+    }
+
+    package func lock(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__LockRequest>? {
+        kv__lock_request__unpack(allocator, payload.count, payload.start)
+    }
+
     package func store(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__StoreRequest>? {
         kv__store_request__unpack(allocator, payload.count, payload.start)
     }

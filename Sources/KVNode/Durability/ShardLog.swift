@@ -18,7 +18,10 @@ struct ShardLog {
 
     @inline(__always)
     func append(_ record: StreamEntry.Record, _ version: Version) {
-        appender._withUnsafeGuaranteedRef { $0.append(logged(record, version)) }
+        appender._withUnsafeGuaranteedRef { appender in
+            if record.renewed.isNone { return appender.append(logged(record, version)) }
+            appender.append(together: CollectionOfOne(entry(record, version)))
+        }
     }
 
     @inline(never)
@@ -26,17 +29,21 @@ struct ShardLog {
 
     /// Puts all records of an entry into one frame, so that a crash leaves all of them or none.
     @inline(never)
-    func appendRecords(of entry: StreamEntry, shift: ClockShift) {
+    func appendRecords(of streamEntry: StreamEntry) {
         var entries: [LogEntry] = []
-        entry.forEachRecord { record, _ in
-            var record = record
-            record.deadline = shift.convert(record.deadline)
-            entries.append(.record(logged(record, entry.header.version)))
-        }
+        streamEntry.forEachRecord { record, _ in entries.append(entry(record, streamEntry.header.version)) }
         appender.takeUnretainedValue().append(together: entries)
     }
 
     func flushSoon() { log.takeUnretainedValue().flushSoon() }
+
+    private func entry(_ record: StreamEntry.Record, _ version: Version) -> LogEntry {
+        let logged = logged(record, version)
+        if record.renewed.isNone { return .record(logged) }
+        return .renewal(
+            LogRenewal(key: record.key, previous: record.renewed, version: version, deadline: logged.deadline)
+        )
+    }
 
     @inline(__always)
     private func logged(_ record: StreamEntry.Record, _ version: Version) -> LogRecord {

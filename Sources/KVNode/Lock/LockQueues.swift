@@ -11,14 +11,83 @@ final class LockQueues: Sendable {
         let mailbox: WaitingRoom.Mailbox
         /// The waiter's number in its loop.
         var waiter: Int
+        /// Orders the places of one ticket. A repeated call has that of its earlier copy.
+        fileprivate(set) var arrival: UInt64 = 0
+
+        fileprivate var rank: Rank { Rank(ticket: ticket, arrival: arrival) }
+        fileprivate var name: [UInt64]? { call.isNone ? nil : [call.client, call.number] }
 
         func isSame(as other: Place) -> Bool { mailbox === other.mailbox && waiter == other.waiter }
         func wake() { mailbox.post(.wake(waiter: waiter)) }
     }
 
+    fileprivate struct Rank: Comparable {
+        let ticket: UInt64
+        let arrival: UInt64
+
+        static func < (one: Rank, other: Rank) -> Bool { (one.ticket, one.arrival) < (other.ticket, other.arrival) }
+    }
+
+    /// No step looks at all waiters, because there may be a hundred thousand.
+    private struct Queue {
+        /// In ascending order.
+        var ranks: ArraySlice<Rank> = []
+        /// By their arrivals.
+        var places: [UInt64: Place] = [:]
+        /// The arrival of each call.
+        var calls: [[UInt64]: UInt64] = [:]
+        var lastArrival: UInt64 = 0
+
+        /// Where the rank is, or belongs.
+        func index(of rank: Rank) -> Int {
+            var (low, high) = (ranks.startIndex, ranks.endIndex)
+            while low < high {
+                let middle = (low + high) / 2
+                if ranks[middle] < rank { low = middle + 1 } else { high = middle }
+            }
+            return low
+        }
+
+        mutating func enter(_ place: Place) -> Place {
+            var next = place
+            if let earlier = place.name.flatMap({ calls[$0] }).flatMap({ places[$0] }) {
+                let waitEnd = min(earlier.waitEnd, place.waitEnd)
+                next = Place(
+                    ticket: earlier.ticket,
+                    call: place.call,
+                    waitEnd: waitEnd,
+                    mailbox: place.mailbox,
+                    waiter: place.waiter
+                )
+                next.arrival = earlier.arrival
+                earlier.wake()
+            } else {
+                lastArrival += 1
+                next.arrival = lastArrival
+                ranks.insert(next.rank, at: index(of: next.rank))
+                if let name = next.name { calls[name] = next.arrival }
+            }
+            places[next.arrival] = next
+            return next
+        }
+
+        /// Only the first waiter looks at the lock, so it wakes its successor.
+        mutating func leave(_ place: Place) {
+            guard places[place.arrival]?.isSame(as: place) == true else { return }
+            places[place.arrival] = nil
+            if let name = place.name { calls[name] = nil }
+            guard ranks.first == place.rank else { return _ = ranks.remove(at: index(of: place.rank)) }
+            ranks.removeFirst()
+            // A slice keeps what it has dropped.
+            if ranks.startIndex > ranks.count { ranks = Array(ranks)[...] }
+            if let first = ranks.first { places[first.arrival]?.wake() }
+        }
+    }
+
     enum Standing { case first, behind, replaced }
 
-    private let queues = Mutex<[[UInt8]: [Place]]>([:])
+    private let queues = Mutex<[[UInt8]: Queue]>([:])
+    private let isEmpty = Atomic(true)
     private let lastTicket = Mutex<UInt64>(0)
 
     /// The wall clock in microseconds, and above all earlier tickets of this node.
@@ -29,45 +98,32 @@ final class LockQueues: Sendable {
         }
     }
 
+    func hasWaiters(for key: UnsafeRawBufferPointer) -> Bool {
+        !isEmpty.load(ordering: .relaxed) && queues.withLock { [key = Array(key)] in $0[key] != nil }
+    }
+
     /// A repeated call takes the place of its earlier copy, with that copy's ticket and time.
     func enter(_ place: Place, for key: [UInt8]) -> Place {
         queues.withLock { queues in
-            var queue = queues.removeValue(forKey: key) ?? []
-            defer { queues[key] = queue }
-            let call = place.call
-            if !call.isNone,
-                let index = queue.firstIndex(where: { $0.call.client == call.client && $0.call.number == call.number })
-            {
-                let earlier = queue[index]
-                queue[index] = Place(
-                    ticket: earlier.ticket,
-                    call: call,
-                    waitEnd: min(earlier.waitEnd, place.waitEnd),
-                    mailbox: place.mailbox,
-                    waiter: place.waiter
-                )
-                earlier.wake()
-                return queue[index]
-            }
-            queue.insert(place, at: (queue.lastIndex { $0.ticket <= place.ticket } ?? -1) + 1)
-            return place
+            isEmpty.store(false, ordering: .relaxed)
+            return queues[key, default: Queue()].enter(place)
         }
     }
 
     func standing(of place: Place, for key: [UInt8]) -> Standing {
         queues.withLock { queues in
-            guard let index = queues[key]?.firstIndex(where: place.isSame) else { return .replaced }
-            return index == 0 ? .first : .behind
+            guard let queue = queues[key], queue.places[place.arrival]?.isSame(as: place) == true else {
+                return .replaced
+            }
+            return queue.ranks.first == place.rank ? .first : .behind
         }
     }
 
-    /// Only the first waiter looks at the lock, so it wakes its successor.
     func leave(_ place: Place, for key: [UInt8]) {
         queues.withLock { queues in
-            guard let index = queues[key]?.firstIndex(where: place.isSame) else { return }
-            queues[key]?.remove(at: index)
-            guard let first = queues[key]?.first else { return queues[key] = nil }
-            if index == 0 { first.wake() }
+            queues[key]?.leave(place)
+            if queues[key]?.ranks.isEmpty == true { queues[key] = nil }
+            isEmpty.store(queues.isEmpty, ordering: .relaxed)
         }
     }
 }

@@ -50,6 +50,7 @@ final class LockWaiter: Waiter {
     override func concerns(_ shards: [Int]) -> Bool { shards.contains(shard) }
 
     override func run(now: MonotonicTime, budget: inout Int) {
+        budget -= 5000
         let standing = queues.standing(of: place, for: lock.key)
         if standing == .replaced {
             return refuse(.inDoubt("a later copy of the call waits in its place", mayRepeat: true, view: nil))
@@ -73,7 +74,7 @@ final class LockWaiter: Waiter {
     private func obstacle(isFirst: Bool, now: MonotonicTime) -> MonotonicTime? {
         handler.withStream(shard) { stream in
             guard stream.role.isPrimary, let store = stream.store,
-                lock.call.isNone || stream.calls.find(lock.call) == .new
+                lock.call.isNone || stream.calls.find(lock.call).isNew
             else { return nil }
             let holder = store.withRecord(lock.key) { record in
                 record.hasValue(at: now) ? (isOwn: record.value.elementsEqual(lock.owner), end: record.expiresAt) : nil
@@ -92,7 +93,7 @@ final class LockWaiter: Waiter {
         var frame = frame
         frame.timeoutMilliseconds = deadline.map { UInt32(clamping: max(1, $0.milliseconds(since: now))) } ?? 0
         room.remove(self)
-        handler.execute(request, frame, hasTurn: isFirst, now: now)
+        handler.execute(request, frame, of: shard, hasTurn: isFirst, now: now)
         queues.leave(place, for: lock.key)
     }
 

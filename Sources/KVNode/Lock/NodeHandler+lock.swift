@@ -1,21 +1,27 @@
+import CKeyValueProto
 import KVCore
 import KVMembership
 import KVWire
 
 extension NodeHandler {
-    /// L1: at the primary every Lock goes through its key's queue, so that it passes no waiter.
-    func enqueue(_ lock: LockRequest, _ exchange: Exchange) -> Refusal? {
-        do throws(Refusal) { try lock.check(rules) } catch { return error }
-        let shard = rules.shard(of: lock.key)
-        guard withStream(shard, { $0.role.isPrimary }) else { return write(lock, exchange) }
+    /// L1: a Lock is executed at once if nobody has the lock or waits for it. Otherwise it goes through its key's
+    /// queue.
+    func lock(_ request: UnsafePointer<Kv__LockRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
+        if !node.lockQueues.hasWaiters(for: request.pointee.key.view)
+            || !withStream(target.shard, { $0.role.isPrimary })
+        {
+            let refusal = write(.lock(request, .unqueued), at: target.place, of: target.shard, exchange)
+            guard case .lockIsHeld? = refusal else { return refusal }
+        }
+        let lock = LockRequest(request.pointee)
         guard lock.waitMilliseconds == 0 || table.settings.interests.hasRoomForWaiter else { return .tooManyWaiters }
-        _ = LockWaiter(lock, exchange.request.pointee, of: shard, in: waitingRoom, now: exchange.now)
+        _ = LockWaiter(lock, exchange.request.pointee, of: target.shard, in: waitingRoom, now: exchange.now)
         return nil
     }
 
     /// Executes a Lock whose wait is over, at the end of a pass.
     /// - Parameter hasTurn: it may take the lock if that is free.
-    func execute(_ lock: LockRequest, _ frame: RequestFrame, hasTurn: Bool, now: MonotonicTime) {
+    func execute(_ lock: LockRequest, _ frame: RequestFrame, of shard: Int, hasTurn: Bool, now: MonotonicTime) {
         let output = waitingRoom.output
         defer { output.clear() }
         // The wait is no part of the time that the answer takes.
@@ -23,8 +29,12 @@ extension NodeHandler {
         lock.encoded().withUnsafeBytes { payload in
             withUnsafePointer(to: frame.with(payload: payload)) { frame in
                 let exchange = Exchange(request: frame, now: now, output: output)
-                let refusal = withStores {
-                    hasTurn ? write(lock, exchange) : write(lock, running: LockOutOfTurn(lock: lock), exchange)
+                let refusal = lock.withUnpacked { lock in
+                    withStores { () -> Refusal? in
+                        guard table.store(shard) != nil else { return .notHosted(shard: shard) }
+                        let place = KeyPlace(lock.pointee.key.view, pool)
+                        return write(.lock(lock, hasTurn ? .first : .behind), at: place, of: shard, exchange)
+                    }
                 }
                 if let refusal { refuse(refusal, exchange) }
             }
@@ -53,18 +63,5 @@ extension NodeHandler {
             bytes: frame.payload.count
         )
         node.forwarder.write(lock, for: caller)
-    }
-}
-
-/// A Lock behind an earlier waiter. It fails even if the lock is free.
-private struct LockOutOfTurn: KeyOperation {
-    let lock: LockRequest
-
-    func check(_ rules: RequestRules) {}
-
-    func run(in draft: inout Draft) throws(Refusal) -> MutationResponse {
-        let index = draft.find(lock.key)
-        guard draft.items[index].hasValue else { return MutationResponse(isConditionFailed: true, ticket: lock.ticket) }
-        return try lock.run(in: &draft)
     }
 }

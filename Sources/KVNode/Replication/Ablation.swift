@@ -24,8 +24,6 @@ package enum Ablation: String, Sendable, CaseIterable {
     case markHorizon = "mark-horizon"
     /// R9: a mark counts though the shard has lost its memory since.
     case markStream = "mark-stream"
-    /// R9: a joining replica copies from a member that does not know it.
-    case copyView = "copy-view"
     /// R9: a returning replica leaves records on its disk that were never committed.
     case suspects
     /// R10: a recovery goes on with any copy, whatever its position.
@@ -95,6 +93,8 @@ package enum Ablation: String, Sendable, CaseIterable {
     case skipAhead = "skip-ahead"
     /// S8: a joining replica removes tombstones.
     case joinerTombstones = "joiner-tombstones"
+    /// S8: a Touch sends a joining replica only the new deadline.
+    case wholeRecords = "whole-records"
     /// S9: a joining replica becomes a member as soon as it has all pages.
     case caughtUp = "caught-up"
     /// S10: a witness takes a Set of any view.

@@ -87,11 +87,11 @@ struct ShardCopier: Sendable {
         }
     }
 
-    /// Copies all records of a part. The horizon says that the replica has the last word on all older versions, so it
-    /// comes with the last page.
-    func copyAll(_ part: ShardCopy.Part, _ completion: @escaping Completion) {
+    /// Copies all records. The horizon says that the replica has the last word on all older versions, so it comes with
+    /// the last page.
+    func copyAll(view: UInt64, _ completion: @escaping Completion) {
         copy(
-            ShardCopy(part: part, view: view),
+            ShardCopy(part: .records, view: view),
             visit: { if $0.nextPageToken.isEmpty { _ = raiseHorizon(to: $0.horizon) } },
             completion
         )
@@ -112,7 +112,9 @@ struct ShardCopier: Sendable {
             let isMerged = node.withStream(shard) { stream in
                 guard stream.generation == generation else { return false }
                 defer { stream.releaseWitnessed() }
-                return page.calls.withUnsafeBytes { stream.calls.merge($0) }
+                return page.calls.withUnsafeBytes {
+                    stream.calls.merge($0, in: stream.store) { node.table.settings.hasRoomForCalls }
+                }
             }
             guard isMerged else { throw .replicaEnded }
         }
@@ -131,10 +133,10 @@ struct ShardCopier: Sendable {
 
     /// Changes the store and the log under the shard's lock, so that both have the same order.
     /// - Returns: nil = the replica has ended, or another attempt has completed it.
-    func change<Result>(_ body: (borrowing ShardStream, ShardStore) -> Result) -> Result? {
+    func change<Result>(_ body: (inout ShardStream, ShardStore) -> Result) -> Result? {
         node.withStream(shard) { stream in
             guard stream.generation == generation, let store = stream.store, stream.beginMixing() else { return nil }
-            return body(stream, store)
+            return body(&stream, store)
         }
     }
 
@@ -189,7 +191,13 @@ struct ShardCopier: Sendable {
 
 extension ShardStream {
     /// Merges a record of a page. False = there is no memory for it.
-    func put(_ value: ShardValue, in store: ShardStore, ignoresLimit: Bool, logs: Bool = true, _ context: StreamContext)
+    mutating func put(
+        _ value: ShardValue,
+        in store: ShardStore,
+        ignoresLimit: Bool,
+        logs: Bool = true,
+        _ context: StreamContext
+    )
         -> Bool
     {
         let deadline = TimeToLive.deadline(
@@ -213,16 +221,14 @@ extension RPCError {
 }
 
 extension Node {
-    /// S8, S9: a joining replica copies the records and the calls, and then catches up with the stream. The source
-    /// knows its view, so the source has every entry that can still be committed without the joining replica.
+    /// S8, S9: a joining replica catches up with the stream, and then copies the records and the calls. So its source
+    /// has every entry that was made without regard to it.
     func copy(_ shard: Int, joined: UInt64, from source: String, id: UInt64) {
         let copier = ShardCopier(self, shard: shard, from: source, view: joined, id: id)
         copies.begin(shard, id: id, from: source, now: environment.now)
         let pages: [ShardCopier.Step] = [
-            { [self] next in
-                guard let mark = withStream(shard, { $0.mark }) else { return copier.copyAll(.records, next) }
-                catchUp(copier, from: mark, next)
-            },
+            { copier.wait(until: { $0.isCaughtUp }, $0) },
+            { [self] in copyRecords(copier, $0) },
             { [self] next in
                 if ablations.contains(.copyCalls) { return next(.success(())) }
                 copier.copy(ShardCopy(part: .calls, view: joined), next)
@@ -230,7 +236,6 @@ extension Node {
             { next in next(copier.update { $0.hasAllPages = true }) },
         ]
         let completion: [ShardCopier.Step] = [
-            { copier.wait(until: { $0.isCaughtUp }, $0) },
             { next in next(copier.update { $0.complete() }) },
             { copier.flush($0) },
             { next in next(copier.update { $0.completionIsFlushed() }) },
@@ -242,16 +247,15 @@ extension Node {
         }
     }
 
-    /// R9: the replica began with a kept copy.
-    private func catchUp(_ copier: ShardCopier, from mark: CopyMark, _ completion: @escaping ShardCopier.Completion) {
-        copier.wait(until: { $0.isCaughtUp }) { [self] result in
-            guard case .success = result else { return completion(result) }
-            let (opening, streamStart) = withStream(copier.shard) { ($0.opening, $0.publication?.streamStart ?? 0) }
-            var mark = mark
-            // After a loss of its memory, the shard may lack records that were committed.
-            if mark.version.view < streamStart, !ablations.contains(.markStream) { mark.isExact = false }
-            CatchUp(copier, mark, view: max(copier.view, opening.view)).run(completion)
+    private func copyRecords(_ copier: ShardCopier, _ completion: @escaping ShardCopier.Completion) {
+        let (kept, opening, streamStart) = withStream(copier.shard) {
+            ($0.mark, $0.opening, $0.publication?.streamStart ?? 0)
         }
+        let view = max(copier.view, opening.view)
+        guard var mark = kept else { return copier.copyAll(view: view, completion) }
+        // R9: the replica began with a kept copy. After a loss of its memory, the shard may lack committed records.
+        if mark.version.view < streamStart, !ablations.contains(.markStream) { mark.isExact = false }
+        CatchUp(copier, mark, view: view).run(completion)
     }
 
     // MARK: A new primary

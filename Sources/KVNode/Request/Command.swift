@@ -13,11 +13,7 @@ struct Target {
 /// A request of a batch, decoded and checked. The messages are protobuf-c's, in the decoder's arena.
 enum Command {
     case get(UnsafeMutablePointer<Kv__GetRequest>, Target)
-    /// A Set, ReplicateSet or PassOn.
-    case set(UnsafeMutablePointer<Kv__SetRequest>, Target)
-    case delete(UnsafeMutablePointer<Kv__DeleteRequest>, Target)
-    /// Any other write: decoded when it is executed.
-    case write
+    case write(Mutation, Target)
     case store(UnsafeMutablePointer<Kv__StoreRequest>)
     /// Not of the hot path: decoded when its turn comes.
     case cold
@@ -26,8 +22,8 @@ enum Command {
     @inline(__always)
     var target: Target? {
         switch self {
-        case .get(_, let target), .set(_, let target), .delete(_, let target): target
-        case .write, .store, .cold, .refused: nil
+        case .get(_, let target), .write(_, let target): target
+        case .store, .cold, .refused: nil
         }
     }
 }

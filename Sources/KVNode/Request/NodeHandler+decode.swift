@@ -33,20 +33,32 @@ extension NodeHandler {
             return locate(get.pointee.key.view) { .get(get, $0) }
         case .set, .replicateSet, .passOn:
             guard let set = decoder.set(request.payload) else { return .refused(.malformed) }
+            if request.method != .set, !set.pointee.isReplicable { return .refused(.invalid(.notReplicable)) }
             // A witness has accepted a Set that it passes on, perhaps under other limits, and its client may be done.
-            if request.method != .passOn {
-                let (limits, key, value) = (settings.limits, set.pointee.key.len, set.pointee.value.len)
-                if value > limits.maxValueBytes { return .refused(.longValue(bytes: value)) }
-                if key > limits.maxKeyBytes { return .refused(.longKey(bytes: key)) }
+            return command(
+                .set(set),
+                within: request.method == .passOn ? Limits(maxKeyBytes: .max, maxValueBytes: .max) : settings.limits
+            )
+        case .delete: return command(decoder.delete(request.payload).map { .delete($0) }, within: settings.limits)
+        case .increment:
+            return command(decoder.increment(request.payload).map { .increment($0) }, within: settings.limits)
+        case .touch: return command(decoder.touch(request.payload).map { .touch($0) }, within: settings.limits)
+        case .lock: return command(decoder.lock(request.payload).map { .lock($0, .unqueued) }, within: settings.limits)
+        case .transact:
+            guard let transaction = decoder.transact(request.payload) else {
+                return .refused(decoder.isFull ? .invalid(.longTransaction) : .malformed)
             }
-            if set.pointee.ttl_ms < 0 { return .refused(.negativeTimeToLive(milliseconds: set.pointee.ttl_ms)) }
-            return locate(set.pointee.key.view) { .set(set, $0) }
-        case .delete:
-            guard let delete = decoder.delete(request.payload) else { return .refused(.malformed) }
-            return locate(delete.pointee.key.view) { .delete(delete, $0) }
+            return command(.transact(transaction), within: settings.limits)
         case .store: return decoder.store(request.payload).map { .store($0) } ?? .refused(.malformed)
-        default: return request.method.writeRequest == nil ? .cold : .write
+        default: return .cold
         }
+    }
+
+    private func command(_ mutation: Mutation?, within limits: Limits) -> Command {
+        guard let mutation else { return .refused(.malformed) }
+        let rules = RequestRules(limits: limits, storedKeyBytes: settings.storedLimits.maxKeyBytes, routing: routing)
+        do throws(Refusal) { try mutation.check(rules) } catch { return .refused(error) }
+        return locate(mutation.key) { .write(mutation, $0) }
     }
 
     /// Checks a key, and finds where it lives.

@@ -21,9 +21,10 @@ extension NodeHandler {
         let refusal: Refusal?
         switch commands[index] {
         case .get(let get, let target): refusal = read(get, at: target, exchange)
-        case .set(let set, let target): refusal = self.set(set, at: target, exchange)
-        case .delete(let delete, _): refusal = write(DeleteRequest(delete.pointee), exchange)
-        case .write: refusal = write(exchange)
+        case .write(.set(let set), let target) where exchange.request.pointee.method == .replicateSet:
+            refusal = replicate(set, at: target, exchange)
+        case .write(.lock(let lock, _), let target): refusal = self.lock(lock, at: target, exchange)
+        case .write(let mutation, let target): refusal = write(mutation, at: target.place, of: target.shard, exchange)
         case .store(let store): refusal = receive(store, exchange)
         case .refused(let found): refusal = found
         case .cold:
@@ -48,7 +49,7 @@ extension NodeHandler {
         var error = refusal.error(method: exchange.request.pointee.method, node: node)
         if case .severalShards = refusal, let request = try? TransactRequest(decoding: exchange.request.pointee.payload)
         {
-            error.message = request.explainShards(rules)
+            error.message = request.explainShards(routing)
         }
         if case .memoryFull = refusal { node.reportFullMemory() }
         meter.fail(exchange.request.pointee.method, error.code)

@@ -29,6 +29,8 @@ enum Refusal: Error {
     case longResult(bytes: Int)
     case longEntry(bytes: Int)
     case notACounter
+    /// No answer: the Lock joins its key's queue.
+    case lockIsHeld
     case overflow(counter: Int64)
     /// The call table cannot tell whether the call has taken effect, or its time is ahead (S5).
     case tooOld(floor: UInt64)
@@ -77,6 +79,7 @@ enum Refusal: Error {
             )
         case .notACounter:
             RPCError(.failedPrecondition, "the key's value is not a signed 64-bit integer in decimal digits")
+        case .lockIsHeld: .lockIsHeld
         case .overflow(let counter):
             RPCError(.outOfRange, "the counter is \(counter), and the sum would not fit into a signed 64-bit integer")
         case .tooOld(let floor): Self.tooOld(floor: floor, node)

@@ -37,6 +37,12 @@ struct ByteFIFO: ~Copyable {
         offset = count == 0 ? 0 : offset + removed
     }
 
+    /// Takes back the end of what was just added.
+    mutating func removeLast(_ removed: Int) {
+        precondition(removed <= count, "no more than the queue has")
+        count -= removed
+    }
+
     /// Gives the memory of an empty queue back.
     mutating func trim() {
         guard isEmpty else { return }

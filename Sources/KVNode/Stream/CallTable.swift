@@ -1,47 +1,27 @@
 import Glibc
 import KVCore
-
-/// The result of a write.
-struct CallResult: BitwiseCopyable, Equatable {
-    /// The version of the write's entry.
-    var version: Version
-    /// The encoded WriteResponse. One that a table returns holds until the table changes.
-    var response = UnsafeRawBufferPointer(start: nil, count: 0)
-
-    static func == (one: CallResult, other: CallResult) -> Bool {
-        one.version == other.version && one.response.elementsEqual(other.response)
-    }
-}
+import KVStorage
 
 /// The results of the calls that clients may still repeat (S5; RIFL, SOSP 2015).
 ///
 /// A call that the table lacks is new, unless its client has closed it or it began at or below the floor. The table
-/// forgets only calls for which one of the two holds, so no call takes effect twice.
+/// forgets only calls for which one of the two holds, so no call takes effect twice. It may forget a large
+/// response earlier, and keep the call: that call is too old as well.
 struct CallTable: ~Copyable {
-    enum Finding: Equatable {
+    enum Finding {
         case new
-        case known(CallResult)
+        /// With the version of its entry. The response holds until the table changes.
+        case known(Version, KeptResponse)
         case tooOld
+
+        var isNew: Bool { if case .new = self { true } else { false } }
     }
 
     private struct Outcome {
         var number: UInt64
         var began: UInt64
         var version: Version
-        /// The outcome owns this memory.
-        var response: UnsafeMutableRawPointer?
-        var responseBytes: Int
-
-        var result: CallResult {
-            CallResult(version: version, response: UnsafeRawBufferPointer(start: response, count: responseBytes))
-        }
-
-        /// Frees the response, and returns its size.
-        @inline(__always)
-        func release() -> Int {
-            if response != nil { free(response) }
-            return responseBytes
-        }
+        var response: KeptResponse
     }
 
     /// A slot of the hash table. It owns the memory of its outcomes, which are in the order of their numbers.
@@ -70,19 +50,24 @@ struct CallTable: ~Copyable {
         }
     }
 
-    /// A line of a copy: an outcome with its response behind it, or what the table knows of a client if `version` is
-    /// none.
+    /// A line of a copy: an outcome with its references and its response behind it, or what the table knows of a client
+    /// if `version` is none.
     private struct Line: BitwiseCopyable {
         var call: CallID
         var version = Version.none
-        var responseBytes: UInt64 = 0
+        var referenceBytes: UInt32 = 0
+        /// `UInt32.max` = the response is forgotten.
+        var responseBytes: UInt32 = 0
     }
 
     private(set) var floor: UInt64 = 0
     /// The latest time at which one of its calls began; 0 = it is empty.
     private(set) var newestBegan: UInt64 = 0
-    /// The memory that it takes.
-    private(set) var bytes = 0
+    /// The values to which responses refer.
+    var shared = SharedValues()
+    /// The memory of the slots and the outcomes, and that of the large responses.
+    private var tableBytes = 0
+    private var responseBytes = 0
     private var slots = UnsafeMutableBufferPointer<Client>(start: nil, count: 0)
     private var clientCount = 0
     private let seed: UInt64
@@ -92,49 +77,95 @@ struct CallTable: ~Copyable {
 
     deinit {
         for client in slots {
-            for outcome in client.open { _ = outcome.release() }
+            for outcome in client.open { outcome.response.destroy() }
             free(client.outcomes)
         }
         slots.deallocate()
     }
 
+    /// The memory that it takes.
+    var bytes: Int { tableBytes + responseBytes + shared.bytes }
+
+    @inline(__always)
     func find(_ call: CallID) -> Finding {
         if let client = slot(of: call.client), client.pointee.id != 0 {
             if call.number < client.pointee.firstOpen { return .tooOld }
             let index = client.pointee.index(of: call.number)
-            if index < client.pointee.end, client.pointee.outcomes.unsafelyUnwrapped[index].number == call.number {
-                return .known(client.pointee.outcomes.unsafelyUnwrapped[index].result)
+            if index < client.pointee.end, case let outcome = client.pointee.outcomes.unsafelyUnwrapped + index,
+                outcome.pointee.number == call.number
+            {
+                return outcome.pointee.response.isForgotten
+                    ? .tooOld : .known(outcome.pointee.version, outcome.pointee.response)
             }
         }
         return call.began <= floor ? .tooOld : .new
     }
 
-    /// Whether the table can note this call without more memory.
-    func hasRoom(for call: CallID) -> Bool {
-        guard let client = slot(of: call.client), client.pointee.id != 0 else { return false }
-        return client.pointee.end - client.pointee.index(of: call.firstOpen) < max(1, client.pointee.capacity / 2)
+    /// What the client's open calls would take with this one; 0 = the table can note it without more memory.
+    func bytes(with call: CallID) -> Int {
+        guard let client = slot(of: call.client), client.pointee.id != 0 else { return MemoryLayout<Outcome>.stride }
+        let open = client.pointee.end - client.pointee.index(of: call.firstOpen)
+        return open < max(1, client.pointee.capacity / 2) ? 0 : (open + 1) * MemoryLayout<Outcome>.stride
     }
 
     /// Notes a call's result, and forgets the calls that its client has closed.
-    mutating func note(_ call: CallID, _ result: CallResult) {
+    /// - Parameters:
+    ///   - result: nil = only its version is known.
+    ///   - store: has the values to which the result refers.
+    ///   - mayAllocate: there is memory for a large response.
+    mutating func note(
+        _ call: CallID,
+        version: Version,
+        _ result: CallResult?,
+        in store: ShardStore? = nil,
+        mayAllocate: () -> Bool = { true }
+    ) {
         let client = close(call.client, below: min(call.firstOpen, call.number), began: call.began)
         guard call.number >= client.pointee.firstOpen else { return }
         if client.pointee.end == client.pointee.capacity { makeRoom(client) }
         let (outcomes, end) = (client.pointee.outcomes.unsafelyUnwrapped, client.pointee.end)
         let index = client.pointee.index(of: call.number)
-        if index < end {
-            if outcomes[index].number == call.number { return }
-            (outcomes + index + 1).moveInitialize(from: outcomes + index, count: end - index)
+        if index == end || outcomes[index].number != call.number {
+            if index < end { (outcomes + index + 1).moveInitialize(from: outcomes + index, count: end - index) }
+            (outcomes + index).initialize(
+                to: Outcome(number: call.number, began: call.began, version: version, response: .forgotten)
+            )
+            client.pointee.end += 1
         }
-        let count = result.response.count
-        var outcome = Outcome(number: call.number, began: call.began, version: result.version, responseBytes: count)
-        if count > 0 {
-            guard let copy = malloc(count) else { fatalError("out of memory for a result of \(count) bytes") }
-            outcome.response = memcpy(copy, result.response.baseAddress!, count)
-            bytes += count
+        // A joining replica may have had the entry before it had the values.
+        guard let result, outcomes[index].response.isForgotten else { return }
+        outcomes[index].response = KeptResponse(
+            result,
+            lane: call.lane,
+            in: store,
+            &shared,
+            counting: &responseBytes,
+            mayAllocate: mayAllocate
+        )
+    }
+
+    /// Takes back the last `note`, because the call's records found no memory.
+    mutating func remove(_ call: CallID) {
+        guard case .some(let client) = slot(of: call.client), let outcomes = client.pointee.outcomes else { return }
+        let (index, end) = (client.pointee.index(of: call.number), client.pointee.end)
+        guard index < end, outcomes[index].number == call.number else { return }
+        outcomes[index].response.release(&shared, counting: &responseBytes)
+        (outcomes + index).moveInitialize(from: outcomes + index + 1, count: end - index - 1)
+        client.pointee.end -= 1
+    }
+
+    /// Forgets some of the responses that take memory of their own.
+    mutating func forgetLargeResponses(where isOver: (_ lane: UInt64, _ began: UInt64, Version) -> Bool) {
+        for client in slots where responseBytes > 0 {
+            for index in client.open.indices {
+                let outcome = client.open[index]
+                guard let lane = outcome.response.laneIfLarge, isOver(lane, outcome.began, outcome.version) else {
+                    continue
+                }
+                client.open[index].response.release(&shared, counting: &responseBytes)
+            }
         }
-        (outcomes + index).initialize(to: outcome)
-        client.pointee.end += 1
+        shared.trim()
     }
 
     /// Forgets the calls that began at or below `time`, and refuses them from now on.
@@ -145,21 +176,23 @@ struct CallTable: ~Copyable {
         for index in slots.indices where slots[index].id != 0 {
             let open = slots[index].open
             slots[index].end = slots[index].first
-            for outcome in open {
+            for var outcome in open {
                 guard outcome.began > time else {
-                    bytes -= outcome.release()
+                    outcome.response.release(&shared, counting: &responseBytes)
                     continue
                 }
                 open[slots[index].end - slots[index].first] = outcome
                 slots[index].end += 1
             }
             guard slots[index].newestBegan <= time else { continue }
-            bytes -= slots[index].capacity * MemoryLayout<Outcome>.stride
-            free(slots[index].outcomes)
+            if let outcomes = slots[index].outcomes {
+                deallocate(outcomes, slots[index].capacity * MemoryLayout<Outcome>.stride, counting: &tableBytes)
+            }
             slots[index] = Client()
             clientCount -= 1
         }
         rehash()
+        shared.trim()
     }
 
     /// `Ablation.floor`.
@@ -168,48 +201,64 @@ struct CallTable: ~Copyable {
     // MARK: Copies
 
     /// How many parts a copy needs if each is to have at most about `partBytes`.
-    func partCount(partBytes: Int) -> Int {
+    func partCount(partBytes: Int, in store: ShardStore? = nil) -> Int {
         let line = MemoryLayout<Line>.size
-        return 1 + slots.reduce(clientCount * line) { $1.open.reduce($0) { $0 + line + $1.responseBytes } } / partBytes
+        let total = slots.reduce(clientCount * line) { total, client in
+            client.open.reduce(total) { $0 + line + $1.response.portableBytes(in: store) }
+        }
+        return 1 + total / partBytes
     }
 
     /// One of `count` parts. The parts may be of different moments, if the recipient gets the stream meanwhile.
-    func part(_ part: Int, of count: Int) -> [UInt8] {
+    func part(_ part: Int, of count: Int, in store: ShardStore? = nil) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.append(bytesOf: floor)
-        func append(_ line: Line, _ response: UnsafeRawBufferPointer? = nil) {
-            guard hash(line.call.client &+ line.call.number) % count == part else { return }
-            bytes.append(bytesOf: line)
-            if let response { bytes += response }
-        }
+        func isInPart(_ call: CallID) -> Bool { hash(call.client &+ call.number) % count == part }
         for client in slots where client.id != 0 {
             var call = CallID(client: client.id, number: 0, firstOpen: client.firstOpen, began: client.newestBegan)
-            append(Line(call: call))
+            if isInPart(call) { bytes.append(bytesOf: Line(call: call)) }
             for outcome in client.open {
-                (call.number, call.began) = (outcome.number, outcome.began)
-                let line = Line(call: call, version: outcome.version, responseBytes: UInt64(outcome.responseBytes))
-                append(line, outcome.result.response)
+                (call.number, call.began, call.lane) = (
+                    outcome.number, outcome.began, outcome.response.laneIfLarge ?? 0
+                )
+                guard isInPart(call) else { continue }
+                var line = Line(call: call, version: outcome.version, responseBytes: .max)
+                let result = outcome.response.portable(in: store)
+                if let result {
+                    (line.referenceBytes, line.responseBytes) = (
+                        UInt32(result.references.count), UInt32(result.response.count)
+                    )
+                }
+                bytes.append(bytesOf: line)
+                if let result { bytes += result.references + result.response }
             }
         }
         return bytes
     }
 
     /// Merges a part of another table. False = the bytes are malformed.
-    mutating func merge(_ part: UnsafeRawBufferPointer) -> Bool {
+    mutating func merge(_ part: UnsafeRawBufferPointer, in store: ShardStore? = nil, mayAllocate: () -> Bool = { true })
+        -> Bool
+    {
         guard part.count >= 8 else { return false }
         raiseFloor(to: part.loadUnaligned(as: UInt64.self))
         var offset = 8
         while offset < part.count {
             guard part.count - offset >= MemoryLayout<Line>.size else { return false }
             let line = part.loadUnaligned(fromByteOffset: offset, as: Line.self)
-            let start = offset + MemoryLayout<Line>.size
-            guard !line.call.isNone, line.responseBytes <= part.count - start else { return false }
-            offset = start + Int(line.responseBytes)
+            let (start, isForgotten) = (offset + MemoryLayout<Line>.size, line.responseBytes == .max)
+            let middle = start + Int(line.referenceBytes)
+            offset = middle + (isForgotten ? 0 : Int(line.responseBytes))
+            guard !line.call.isNone, offset <= part.count else { return false }
+            let result = CallResult(
+                response: UnsafeRawBufferPointer(rebasing: part[middle..<offset]),
+                references: UnsafeRawBufferPointer(rebasing: part[start..<middle])
+            )
+            guard StreamEntry.Reference.forEach(in: result.references) else { return false }
             if line.version.isNone {
                 _ = close(line.call.client, below: line.call.firstOpen, began: line.call.began)
             } else {
-                let response = UnsafeRawBufferPointer(rebasing: part[start..<offset])
-                note(line.call, CallResult(version: line.version, response: response))
+                note(line.call, version: line.version, isForgotten ? nil : result, in: store, mayAllocate: mayAllocate)
             }
         }
         return true
@@ -231,7 +280,10 @@ struct CallTable: ~Copyable {
         while client.pointee.first < client.pointee.end,
             client.pointee.outcomes.unsafelyUnwrapped[client.pointee.first].number < firstOpen
         {
-            bytes -= client.pointee.outcomes.unsafelyUnwrapped[client.pointee.first].release()
+            client.pointee.outcomes.unsafelyUnwrapped[client.pointee.first].response.release(
+                &shared,
+                counting: &responseBytes
+            )
             client.pointee.first += 1
         }
         return client
@@ -258,7 +310,7 @@ struct CallTable: ~Copyable {
         slots = count == 0 ? UnsafeMutableBufferPointer(start: nil, count: 0) : .allocate(capacity: count)
         slots.initialize(repeating: Client())
         for client in old where client.id != 0 { slot(of: client.id)?.pointee = client }
-        bytes += (count - old.count) * MemoryLayout<Client>.stride
+        tableBytes += (count - old.count) * MemoryLayout<Client>.stride
         old.deallocate()
     }
 
@@ -268,10 +320,11 @@ struct CallTable: ~Copyable {
         (client.pointee.first, client.pointee.end) = (0, open.count)
         guard 2 * open.count >= client.pointee.capacity else { return }
         let capacity = max(1, 4 * open.count)
-        guard let memory = realloc(client.pointee.outcomes, capacity * stride) else {
-            fatalError("out of memory for \(capacity) calls")
+        let memory = allocate(capacity * stride, counting: &tableBytes)
+        if let old = client.pointee.outcomes {
+            memory.copyMemory(from: old, byteCount: open.count * stride)
+            deallocate(old, client.pointee.capacity * stride, counting: &tableBytes)
         }
-        bytes += (capacity - client.pointee.capacity) * stride
         client.pointee.outcomes = memory.bindMemory(to: Outcome.self, capacity: capacity)
         client.pointee.capacity = capacity
     }

@@ -1,3 +1,4 @@
+import CKeyValueProto
 import KVCore
 import KVMembership
 import KVStorage
@@ -15,13 +16,20 @@ struct Write {
     var diskRefusal: Refusal?
 }
 
-/// A Set that reads nothing, and has an empty result. Its bytes hold while it is executed.
-struct PlainSet {
-    var key: UnsafeRawBufferPointer
-    var value: UnsafeRawBufferPointer
-    var place: KeyPlace
-    /// Not negative; 0 = never expires.
-    var ttlMilliseconds: Int64
+/// Where the response of a write goes.
+struct Reply {
+    unowned(unsafe) let frames: ResponseFrames
+    unowned(unsafe) let output: OutputBuffer
+    let requestID: UInt32
+
+    func send(encoded: UnsafeRawBufferPointer) { frames.response(requestID, encoded: encoded, to: output) }
+
+    func send(_ response: Draft.Response, maxBytes: Int) {
+        let start = output.count
+        frames.beginFrame(in: output)
+        output.commit(response.pack(to: output.reserve(maxBytes)))
+        frames.endFrame(requestID, from: start, in: output)
+    }
 }
 
 /// Times for call tables, in milliseconds.
@@ -36,92 +44,89 @@ enum CallTimes {
 
 /// The primary orders the writes (S1).
 extension ShardStream {
-    /// Takes a call's encoded response, which holds while it runs.
-    typealias Respond = (UnsafeRawBufferPointer) -> Void
-
     enum Execution {
         /// The version of the call's entry, and whether the call table had it.
         case done(Version, isRepeated: Bool)
         case refused(Refusal)
     }
 
-    /// Stores a value, and allocates nothing else.
-    @inline(__always)
-    mutating func execute(_ set: PlainSet, as write: Write, _ context: StreamContext, respond: Respond = { _ in })
+    /// Runs a write against the newest records, committed or not. All that it writes becomes one entry.
+    /// - Parameters:
+    ///   - place: the hashes of the mutation's `key`.
+    ///   - reply: may have been written to even if the write is refused.
+    mutating func execute(
+        _ mutation: Mutation,
+        at place: KeyPlace,
+        as write: Write,
+        _ context: StreamContext,
+        reply: Reply? = nil
+    )
         -> Execution
     {
         guard role.isPrimary, let store else { return .refused(.wrongView(shard: shard)) }
-        if let early = admit(write, context, respond) { return early }
-        if !write.isWitnessed, lacksRoom(for: set) { return .refused(.replicaFull(shard: shard)) }
-        var header = nextHeader(call: write.call, flags: write.isDurable ? .durable : [])
-        let deadline = StreamEntry.Record.deadline(ttlMilliseconds: set.ttlMilliseconds, now: context.now)
-        let record = StreamEntry.Record(key: set.key, value: set.value, deadline: deadline, kind: .live)
-        guard put(record, header.version, in: store, at: set.place, ignoresLimit: write.isWitnessed, context)
-        else { return .refused(.memoryFull) }
-        header.bytes += UInt32(record.bytes)
-        if !followers.isEmpty {
-            let start = tail.append(count: Int(header.bytes))
-            start.storeBytes(of: header, as: StreamEntry.Header.self)
-            record.write(to: start + StreamEntry.headerBytes)
+        if let early = admit(write, context, reply) { return early }
+        let (header, steps) = (nextHeader(call: write.call, flags: write.isDurable ? .durable : []), mutation.steps)
+        return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: steps + 1), alignment: 8) { scratch in
+            var draft = Draft(
+                version: header.version,
+                store: store,
+                firstPlace: place,
+                steps: steps,
+                scratch: scratch.baseAddress.unsafelyUnwrapped,
+                now: context.now
+            )
+            let response = draft.allocate(Kv__WriteResponse.self, count: 1)
+            do throws(Refusal) {
+                try mutation.run(in: &draft, response)
+                try append(draft, header, response, as: write, context, reply)
+                return .done(last, isRepeated: false)
+            } catch { return .refused(error) }
         }
-        if settings.isObserved { show(header, [record], now: context.now) }
-        let empty = UnsafeRawBufferPointer(start: nil, count: 0)
-        note(header, result: empty)
-        replicate()
-        respond(empty)
-        return .done(last, isRepeated: false)
     }
 
-    /// Runs an operation against the newest records, committed or not. All that it writes becomes one entry.
-    mutating func execute(_ operation: some KeyOperation, as write: Write, _ context: StreamContext, respond: Respond)
-        -> Execution
-    {
-        guard role.isPrimary, let store else { return .refused(.wrongView(shard: shard)) }
-        if let early = admit(write, context, respond) { return early }
-        var header = nextHeader(call: write.call, flags: write.isDurable ? .durable : [])
-        var draft = Draft(
-            version: header.version,
-            isDurable: write.isDurable,
-            store: store,
-            pool: settings.pool,
-            maxBytes: settings.maxEntryBytes,
-            now: context.now
-        )
-        let (response, bytes): (MutationResponse, [UInt8])
-        do throws(Refusal) {
-            response = try operation.run(in: &draft)
-            if draft.items.count > 1, keeps(.severalKeysRead) || draft.hasWrites { header.flags.insert(.severalKeys) }
-            bytes = try draft.entry(header, result: response)
-        } catch { return .refused(error) }
-        if let refusal = refusal(of: draft, response) { return .refused(refusal) }
-        return bytes.withUnsafeBytes { bytes in
-            let entry = StreamEntry(start: bytes.baseAddress!)
-            if !response.isConditionFailed || keeps(.entryForEveryWrite) {
-                let (shift, isSingle) = (
-                    ClockShift(theirs: context.now.milliseconds, ours: context.now), draft.items.count == 1
-                )
-                apply(entry, shift: shift, ignoresLimit: !isSingle, context)
-                precondition(
-                    last == header.version || isSingle,
-                    "the system has no memory for the rest of a transaction"
-                )
-                guard last == header.version else { return .refused(.memoryFull) }
-                replicate()
-                // S10: until they know of its commit, the other replicas witness nothing.
-                if header.flags.contains(.severalKeys), !write.isDurable { announceCommit(of: last) }
-            }
-            respond(entry.result)
-            return .done(last, isRepeated: false)
+    /// Writes the draft's entry into the tail, and applies it.
+    @inline(__always)
+    private mutating func append(
+        _ draft: borrowing Draft,
+        _ header: StreamEntry.Header,
+        _ response: Draft.Response,
+        as write: Write,
+        _ context: StreamContext,
+        _ reply: Reply?
+    ) throws(Refusal) {
+        let renews = !hasJoiningReplica || !keeps(.wholeRecords)
+        let (totals, isSingle) = (draft.totals(response, renews: renews), draft.count == 1)
+        if !write.isWitnessed, let refusal = refusal(of: totals, isSingle: isSingle) { throw refusal }
+        let hasEntry = response.pointee.condition_failed == 0 || keeps(.entryForEveryWrite)
+        // The records may replace the values of the response.
+        if draft.hasReferences || !hasEntry { reply?.send(response, maxBytes: draft.maxBytes(of: response)) }
+        guard hasEntry else { return }
+
+        var header = header
+        if !isSingle, keeps(.severalKeysRead) || totals.recordCount > 0 { header.flags.insert(.severalKeys) }
+        let start = tail.append(count: totals.entryBytes)
+        draft.write(header, response, renews: renews, to: start)
+        let entry = StreamEntry(start: start)
+        tail.removeLast(totals.entryBytes - entry.bytes)
+        let place = isSingle ? draft.items.pointee.place : nil
+        guard applyLast(entry, at: place, ignoresLimit: !isSingle || write.isWitnessed, context) else {
+            precondition(isSingle, "the system has no memory for the rest of a transaction")
+            throw .memoryFull
         }
+        if !draft.hasReferences { reply?.send(encoded: entry.result.response) }
+        replicate()
+        // S10: until they know of its commit, the other replicas witness nothing.
+        if !isSingle, !write.isDurable { announceCommit(of: last) }
     }
 
     /// What a write gets instead of being executed: its earlier result, or a refusal.
     @inline(__always)
-    private func admit(_ write: Write, _ context: StreamContext, _ respond: Respond) -> Execution? {
+    private func admit(_ write: Write, _ context: StreamContext, _ reply: Reply?) -> Execution? {
         switch keeps(.callTable) ? calls.find(write.call) : .new {
-        case .known(let result):
-            respond(result.response)
-            return .done(result.version, isRepeated: true)
+        case .known(let version, let kept):
+            guard let response = kept.whole(in: store) else { return .refused(.tooOld(floor: calls.floor)) }
+            response.withUnsafeBytes { reply?.send(encoded: $0) }
+            return .done(version, isRepeated: true)
         case .tooOld: return .refused(.tooOld(floor: calls.floor))
         case .new: break
         }
@@ -137,28 +142,20 @@ extension ShardStream {
             return .tooOld(floor: calls.floor)
         }
         if !hasEnoughMembers { return .notReady(shard: shard) }
-        let hasRoomForCall = settings.hasRoomForCalls || write.isNamedHere || calls.hasRoom(for: write.call)
+        let hasRoomForCall = settings.hasRoomForCalls || write.isNamedHere || calls.bytes(with: write.call) == 0
         return hasRoom && hasRoomForCall ? nil : .overloaded
     }
 
-    /// Why there is no memory for what a call would write and return. The table itself judges a single record.
-    private func refusal(of draft: Draft, _ response: MutationResponse) -> Refusal? {
-        if !settings.hasRoomForCalls, !response.value.isEmpty || !response.results.isEmpty { return .overloaded }
-        let (growth, pool) = (draft.growth, settings.pool)
-        guard growth > 0 else { return nil }
-        if role.isFull { return .replicaFull(shard: shard) }
-        let fits = draft.items.count == 1 || pool.limitBytes == 0 || pool.allocatedBytes + growth <= pool.limitBytes
-        return fits ? nil : .memoryFull
-    }
-
-    /// Whether another replica is full, and the Set needs more memory than the key has.
+    /// Why there is no memory for what a call would write. The table itself judges a single record.
     @inline(__always)
-    func lacksRoom(for set: PlainSet) -> Bool {
-        guard role.isFull, let stripe = store?.stripe(set.place.hash) else { return false }
-        stripe.lock()
-        defer { stripe.unlock() }
-        guard let record = stripe.find(set.key, hash: set.place.hash), record.kind == .live else { return true }
-        return record.value.count < set.value.count
+    private func refusal(of totals: Draft.Totals, isSingle: Bool) -> Refusal? {
+        if totals.entryBytes > settings.maxEntryBytes { return .longEntry(bytes: totals.entryBytes) }
+        if totals.growth > 0, role.isFull { return .replicaFull(shard: shard) }
+        guard !isSingle, totals.growth > 0 || totals.resizesValue, case let limit = settings.pool.limitBytes, limit > 0
+        else { return nil }
+        // A smaller value needs a new block before the slab of the old one is free.
+        let room = totals.growth > 0 ? limit - totals.growth : limit + limit / 16
+        return settings.pool.allocatedBytes <= room ? nil : .memoryFull
     }
 
     /// Whether the tail and the view's count have room for another entry. Opening entries always fit.

@@ -33,6 +33,7 @@ extension ShardStream {
     mutating func runHousekeeping(_ context: StreamContext) {
         housekeeping.commits = (commit, housekeeping.commits.newer)
         tail.trim()
+        calls.forgetLargeResponses { [settings] lane, began, _ in settings.lanes.isOver(lane: lane, began: began) }
         snapshots.removeAll { context.now > $0.readAt + ShardSnapshot.idleMilliseconds }
         guard role.isPrimary else { return }
         if let sample = housekeeping.calls {

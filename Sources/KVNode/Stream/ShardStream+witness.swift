@@ -1,3 +1,4 @@
+import CKeyValueProto
 import KVCore
 import KVMembership
 import KVStorage
@@ -34,49 +35,52 @@ extension ShardStream {
     /// S10: a replica other than the primary takes a replicated Set, or declines.
     /// - Parameter level: as the client named it. Whichever primary executes the Set gives it that level.
     mutating func witness(
-        _ set: PlainSet,
+        _ set: UnsafePointer<Kv__SetRequest>,
+        hash: UInt64,
         as write: Write,
         level: DurabilityLevel,
         view named: UInt64,
         _ context: StreamContext
     ) -> Bool {
+        let (key, value) = (set.pointee.key.view, set.pointee.value.view)
         // Before the view's opening entry it may lack the floor that follows a loss.
         guard named == view && last.view == view || !keeps(.witnessView), publication?.isFirstMember == false,
             !opening.isNone,
-            refusal(of: write, context) == nil, !lacksRoom(for: set)
+            refusal(of: write, context) == nil,
+            !role.isFull || store?.liveRecord(key, hash: hash)?.value.count ?? -1 >= value.count
         else { return false }
         switch calls.find(write.call) {
         case .known: return true
         case .tooOld: return false
         case .new: break
         }
-        if keeps(.witnessConflict), witnessed.set(of: set.key, hash: set.place.hash) != nil { return false }
-        let bytes = witnessed.sets.reduce(set.key.count + set.value.count) { $0 + $1.bytes }
+        if keeps(.witnessConflict), witnessed.set(of: key, hash: hash) != nil { return false }
+        let bytes = witnessed.sets.reduce(key.count + value.count) { $0 + $1.bytes }
         guard witnessed.sets.count < WitnessedSets.maxCount, bytes <= settings.shareBytes else { return false }
         let request = SetRequest(
-            key: Array(set.key),
-            value: Array(set.value),
-            ttlMilliseconds: set.ttlMilliseconds,
+            key: Array(key),
+            value: Array(value),
+            ttlMilliseconds: set.pointee.ttl_ms,
             view: view,
             call: write.call,
             durability: level
         )
         let passAt = context.now + WitnessedSets.waitMilliseconds
-        witnessed.sets.append(.init(request: request, hash: set.place.hash, takenAt: context.now, passAt: passAt))
+        witnessed.sets.append(.init(request: request, hash: hash, takenAt: context.now, passAt: passAt))
         gate.pointee.hasWitnessed.store(true, ordering: .sequentiallyConsistent)
         return true
     }
 
     /// S10: the primary has an uncommitted write of the key. The other replicas may lack it, and could not order the
     /// two.
-    func awaitsWrite(before set: PlainSet) -> Bool {
-        commit < last && store?.version(of: set.key, hash: set.place.hash) ?? .none > commit && keeps(.witnessConflict)
+    func awaitsWrite(of key: UnsafeRawBufferPointer, hash: UInt64) -> Bool {
+        commit < last && store?.version(of: key, hash: hash) ?? .none > commit && keeps(.witnessConflict)
     }
 
     /// S11: a witness forgets a call only when its own table has it, or finds it too old.
     mutating func releaseWitnessed() {
         var sets = exchange(&witnessed.sets, with: [])
-        sets.removeAll { calls.find($0.request.call) != .new }
+        sets.removeAll { !calls.find($0.request.call).isNew }
         witnessed.sets = sets
         if sets.isEmpty { gate.pointee.hasWitnessed.store(false, ordering: .releasing) }
     }
@@ -114,13 +118,10 @@ extension ShardStream {
         var requests = witnessed.sets.map(\.request).sorted { $0.call.number < $1.call.number }
         if !keeps(.replayOrder) { requests.reverse() }
         for request in requests where keeps(.replay) {
-            request.key.withUnsafeBytes { key in
-                request.value.withUnsafeBytes { value in
-                    let place = KeyPlace(key, settings.pool)
-                    let set = PlainSet(key: key, value: value, place: place, ttlMilliseconds: request.ttlMilliseconds)
-                    let isDurable = settings.cluster.isDurable(request.durability)
-                    _ = execute(set, as: Write(call: request.call, isDurable: isDurable, isWitnessed: true), context)
-                }
+            let isDurable = settings.cluster.isDurable(request.durability)
+            let write = Write(call: request.call, isDurable: isDurable, isWitnessed: true)
+            request.withUnpacked {
+                _ = execute(.set($0), at: KeyPlace($0.pointee.key.view, settings.pool), as: write, context)
             }
         }
         witnessed = WitnessedSets()

@@ -31,6 +31,7 @@ final class StreamSettings: Sendable {
     /// Follows the wall clock at each tick.
     let clockOffset = ClockOffset()
     let interests: Interests
+    let lanes = Lanes()
     let observer: (any StreamObserver)?
     /// Whether there is an observer, in a form that costs a write only one comparison.
     let isObserved: Bool
@@ -106,6 +107,8 @@ struct ShardStream: ~Copyable {
     private(set) var publication: Publication?
     private(set) var role = ReplicaRole()
     private(set) var hasEnoughMembers = true
+    /// Some replica may lack the table's values.
+    private(set) var hasJoiningReplica = false
     private var durableWrites = ShardView.DurableWrites.onRequest
 
     /// The newest entry's version; none = the stream has not begun here.
@@ -225,6 +228,7 @@ struct ShardStream: ~Copyable {
         let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
         (view, role, publication) = (next.view, next.role, next)
         durableWrites = next.durableWrites
+        hasJoiningReplica = !next.redirect.joining.isEmpty
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
         if next.role.isMember || next.isFirstMember {
             if last.view < next.streamStart {
@@ -295,30 +299,8 @@ struct ShardStream: ~Copyable {
         if !witnessed.isEmpty { releaseWitnessed() }
     }
 
-    /// R13: no limit holds for an entry. If the system itself has no memory, `last` stays, and the entry comes again.
-    /// - Parameter ignoresLimit: false only at the primary, for an entry with at most one record.
-    mutating func apply(_ entry: StreamEntry, shift: ClockShift, ignoresLimit: Bool = true, _ context: StreamContext) {
-        guard let store else { return }
-        let header = entry.header
-        let hasSeveralKeys = header.flags.contains(.severalKeys)
-        // A mixed replica logs only the records that it stores, because a page may have brought newer ones.
-        let isLoggedTogether = (hasSeveralKeys || header.call.isNone) && isExact
-        var (isStored, hasRecords) = (true, false)
-        entry.forEachRecord { record, _ in
-            var record = record
-            record.deadline = shift.convert(record.deadline)
-            hasRecords = true
-            if !put(record, header.version, in: store, ignoresLimit: ignoresLimit, logs: !isLoggedTogether, context) {
-                isStored = false
-            }
-        }
-        guard isStored else { return }
-        if hasSeveralKeys { severalKeys = header.version }
-        if !hasRecords {
-            logWithoutRecords(header)
-        } else if isLoggedTogether {
-            log?.appendRecords(of: entry, shift: shift)
-        }
+    /// Copies an entry into the tail, with its deadlines by this node's clock, and applies it.
+    mutating func apply(_ entry: StreamEntry, shift: ClockShift, _ context: StreamContext) {
         let copy = tail.append(count: entry.bytes)
         copy.copyMemory(from: entry.start, byteCount: entry.bytes)
         entry.forEachRecord { record, offset in
@@ -326,8 +308,64 @@ struct ShardStream: ~Copyable {
             let place = offset + MemoryLayout<StreamEntry.RecordHeader>.offset(of: \.deadline)!
             copy.storeBytes(of: shift.convert(record.deadline), toByteOffset: place, as: UInt64.self)
         }
+        // R13: no limit holds for an entry. If the system itself has no memory, `last` stays, and it comes again.
+        _ = applyLast(StreamEntry(start: copy), ignoresLimit: true, context)
+    }
+
+    /// Applies the entry at the end of the tail, and makes it the last one.
+    /// - Parameters:
+    ///   - place: the hashes of its key, if it has only one and they are known.
+    ///   - ignoresLimit: false only at the primary, for an entry with at most one record.
+    /// - Returns: false = there is no memory for a record, and the tail is without the entry again.
+    mutating func applyLast(
+        _ entry: StreamEntry,
+        at place: KeyPlace? = nil,
+        ignoresLimit: Bool,
+        _ context: StreamContext
+    )
+        -> Bool
+    {
+        guard let store else { return false }
+        let header = entry.header
+        // The result comes first, because it may refer to values that the records replace.
+        if !header.call.isNone {
+            settings.lanes.note(header.call)
+            calls.note(header.call, version: header.version, entry.result, in: store) { [settings] in
+                settings.hasRoomForCalls
+            }
+        }
+        let hasSeveralKeys = header.flags.contains(.severalKeys)
+        // A mixed replica logs only the records that it stores, because a page may have brought newer ones.
+        let isLoggedTogether = (hasSeveralKeys || header.call.isNone) && isExact
+        var (isStored, hasRecords) = (true, false)
+        entry.forEachRecord { record, _ in
+            hasRecords = true
+            if !put(
+                record,
+                header.version,
+                in: store,
+                at: place,
+                ignoresLimit: ignoresLimit,
+                logs: !isLoggedTogether,
+                context
+            ) {
+                isStored = false
+            }
+        }
+        guard isStored else {
+            if !header.call.isNone { calls.remove(header.call) }
+            tail.removeLast(entry.bytes)
+            return false
+        }
+        last = header.version
+        if hasSeveralKeys { severalKeys = last }
+        if !hasRecords { logWithoutRecords(header) } else if isLoggedTogether { log?.appendRecords(of: entry) }
         if settings.isObserved, role.isPrimary { show(entry, now: context.now) }
-        note(header, result: entry.result)
+        guard header.call.isNone else { return true }
+        calls.raiseFloor(to: header.call.began)
+        if !keeps(.floor), header.flags.isEmpty { calls.forgetFloor() }
+        if header.flags.contains(.opening), opening.isNone, last.view >= publication?.joined ?? 0 { opening = last }
+        return true
     }
 
     /// An entry without records moves the position too. A recovery waits for former replicas until some disk shows a
@@ -337,16 +375,6 @@ struct ShardStream: ~Copyable {
         guard isExact, keeps(.positionRecord) else { return }
         log?.append(.isAt(header.version))
         if header.flags.contains(.opening) { log?.flushSoon() }
-    }
-
-    /// Makes an entry the last one, after its records are in place.
-    @inline(__always)
-    mutating func note(_ header: StreamEntry.Header, result: UnsafeRawBufferPointer) {
-        last = header.version
-        guard header.call.isNone else { return calls.note(header.call, CallResult(version: last, response: result)) }
-        calls.raiseFloor(to: header.call.began)
-        if !keeps(.floor), header.flags.isEmpty { calls.forgetFloor() }
-        if header.flags.contains(.opening), opening.isNone, last.view >= publication?.joined ?? 0 { opening = last }
     }
 
     mutating func raiseCommit(to version: Version) {
@@ -422,7 +450,7 @@ struct ShardFlush: Sendable {
 extension ShardStream {
     /// Merges a record into its table, and logs it if it is new there. False = there is no memory for it.
     @inline(__always)
-    func put(
+    mutating func put(
         _ record: StreamEntry.Record,
         _ version: Version,
         in store: ShardStore,
@@ -432,31 +460,52 @@ extension ShardStream {
         _ context: StreamContext
     ) -> Bool {
         let place = place ?? KeyPlace(record.key, settings.pool)
+        if calls.shared.count > 0, record.renewed.isNone { copyForResults(before: record, hash: place.hash, in: store) }
         let stripe = store.stripe(place.hash)
         stripe.lock()
         if !snapshots.isEmpty { saveForSnapshots(record.key, hash: place.hash, in: stripe, now: context.now) }
-        let outcome = stripe.merge(
-            key: record.key,
-            hash: place.hash,
-            fingerprint: place.fingerprint,
-            value: record.value,
-            version: version,
-            expiresAt: record.deadline,
-            kind: record.kind,
-            ignoresLimit: ignoresLimit,
-            now: context.now.milliseconds
-        )
+        let outcome =
+            record.renewed.isNone
+            ? stripe.merge(
+                key: record.key,
+                hash: place.hash,
+                fingerprint: place.fingerprint,
+                value: record.value,
+                version: version,
+                expiresAt: record.deadline,
+                kind: record.kind,
+                ignoresLimit: ignoresLimit,
+                now: context.now.milliseconds
+            )
+            : stripe.renew(
+                record.key,
+                hash: place.hash,
+                fingerprint: place.fingerprint,
+                from: record.renewed,
+                to: version,
+                expiresAt: record.deadline
+            )
         stripe.unlock()
         switch outcome {
         case .outOfMemory:
             for snapshot in snapshots { snapshot.didNotReplace(record.key, hash: place.hash) }
             return false
+        // S8: a joining replica that lacks the value of a renewal gets both with its pages.
         case .superseded: return true
         case .stored, .unchanged:
             settings.interests.note(record, version, hash: place.hash, shard: shard)
             if logs, case .stored = outcome { log?.append(record, version) }
             return true
         }
+    }
+
+    /// S5: the results that refer to the key's value get a copy of it.
+    @inline(never)
+    private mutating func copyForResults(before record: StreamEntry.Record, hash: UInt64, in store: ShardStore) {
+        let old = store.liveRecord(record.key, hash: hash)?.value
+        // While a replica joins, a Touch writes the whole value again.
+        if hasJoiningReplica, record.kind == .live, old?.hasSameBytes(as: record.value) == true { return }
+        calls.shared.willReplace(record.key, hash: hash) { [settings] in settings.hasRoomForCalls ? old : nil }
     }
 }
 

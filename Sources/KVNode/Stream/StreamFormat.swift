@@ -3,7 +3,7 @@ import KVCore
 // The stream has one form in a tail and on the wire: these structs as they lie in the memory of a little-endian
 // machine. None has padding. docs/replication.md describes them.
 
-/// One step of a shard. Its records follow the header, and then the result of its call.
+/// One step of a shard. Its records follow the header, then the references of its result, and then that result.
 struct StreamEntry {
     struct Header: BitwiseCopyable {
         /// With the header, all records and the result.
@@ -14,7 +14,8 @@ struct StreamEntry {
         /// The call that made the entry. Without one, `began` is the least floor of the call table from here on.
         var call: CallID
         /// The size of `CallResult.response`.
-        var resultBytes: UInt64 = 0
+        var resultBytes: UInt32 = 0
+        var referenceBytes: UInt32 = 0
     }
 
     struct Flags: OptionSet, BitwiseCopyable {
@@ -30,10 +31,14 @@ struct StreamEntry {
     /// The key and the value follow it.
     struct RecordHeader: BitwiseCopyable {
         var keyBytes: UInt32
-        /// `UInt32.max` = a tombstone.
+        /// The size of the value, `tombstone` or `renewal`.
         var valueBytes: UInt32
         /// By the monotonic clock of the node that holds or sends the entry; 0 = never.
         var deadline: UInt64
+
+        static var tombstone: UInt32 { .max }
+        /// In the place of the value it has the version of the value that it renews.
+        static var renewal: UInt32 { .max - 1 }
     }
 
     struct Record {
@@ -41,8 +46,10 @@ struct StreamEntry {
         var value = UnsafeRawBufferPointer(start: nil, count: 0)
         var deadline: UInt64 = 0
         var kind = RecordKind.deleted
+        /// Not none = the record only gives the value of this version a new deadline, and `value` is empty.
+        var renewed = Version.none
 
-        var bytes: Int { MemoryLayout<RecordHeader>.size + key.count + value.count }
+        var bytes: Int { MemoryLayout<RecordHeader>.size + key.count + (renewed.isNone ? value.count : 8) }
 
         @inline(__always)
         static func deadline(ttlMilliseconds: Int64, now: MonotonicTime) -> UInt64 {
@@ -51,12 +58,55 @@ struct StreamEntry {
         }
 
         func write(to start: UnsafeMutableRawPointer) {
-            let valueBytes = kind == .live ? UInt32(value.count) : .max
+            let valueBytes =
+                kind != .live ? RecordHeader.tombstone : renewed.isNone ? UInt32(value.count) : RecordHeader.renewal
             let header = RecordHeader(keyBytes: UInt32(key.count), valueBytes: valueBytes, deadline: deadline)
             start.storeBytes(of: header, as: RecordHeader.self)
             let text = start + MemoryLayout<RecordHeader>.size
             if let source = key.baseAddress { text.copyMemory(from: source, byteCount: key.count) }
             if let source = value.baseAddress { (text + key.count).copyMemory(from: source, byteCount: value.count) }
+            if !renewed.isNone { text.storeBytes(of: renewed, toByteOffset: key.count, as: Version.self) }
+        }
+    }
+
+    /// A value that the result has, and that every replica finds in its table before it applies the entry.
+    struct Reference {
+        /// The key follows it.
+        private struct Header: BitwiseCopyable {
+            var version: Version
+            var place: UInt32
+            var keyBytes: UInt32
+        }
+
+        var key: UnsafeRawBufferPointer
+        var version: Version
+        /// 0 = it is the response's own value. Otherwise it is that of one of a transaction's results, counted from 1.
+        var place: Int
+
+        var bytes: Int { MemoryLayout<Header>.size + key.count }
+
+        func write(to start: UnsafeMutableRawPointer) {
+            start.storeBytes(
+                of: Header(version: version, place: UInt32(place), keyBytes: UInt32(key.count)),
+                as: Header.self
+            )
+            (start + MemoryLayout<Header>.size).copyMemory(from: key.baseAddress!, byteCount: key.count)
+        }
+
+        /// Calls `body` with each reference of `bytes`. False = one is cut off.
+        @inline(__always) @discardableResult
+        static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (Reference) -> Void = { _ in }) -> Bool {
+            var offset = 0
+            while offset < bytes.count {
+                let text = offset + MemoryLayout<Header>.size
+                guard text <= bytes.count else { return false }
+                let header = bytes.loadUnaligned(fromByteOffset: offset, as: Header.self)
+                offset = text + Int(header.keyBytes)
+                guard header.keyBytes > 0, offset <= bytes.count else { return false }
+                let key = UnsafeRawBufferPointer(rebasing: bytes[text..<offset])
+                body(Reference(key: key, version: header.version, place: Int(header.place)))
+            }
+            return true
         }
     }
 
@@ -67,30 +117,35 @@ struct StreamEntry {
     var header: Header { start.loadUnaligned(as: Header.self) }
     var bytes: Int { Int(start.loadUnaligned(as: UInt32.self)) }
 
-    /// The call's encoded response.
-    var result: UnsafeRawBufferPointer {
-        let count = Int(header.resultBytes)
-        return UnsafeRawBufferPointer(start: start + bytes - count, count: count)
+    var result: CallResult {
+        let (header, response) = (header, start + bytes - Int(header.resultBytes))
+        return CallResult(
+            response: UnsafeRawBufferPointer(start: response, count: Int(header.resultBytes)),
+            references: .init(start: response - Int(header.referenceBytes), count: Int(header.referenceBytes))
+        )
     }
 
     /// Calls `body` with each record and its offset in the entry. False = a record does not fit into the entry.
     @inline(__always) @discardableResult
     func forEachRecord(_ body: (Record, _ offset: Int) -> Void) -> Bool {
-        guard header.resultBytes <= bytes - Self.headerBytes else { return false }
-        let end = bytes - Int(header.resultBytes)
+        let end = bytes - Int(header.resultBytes) - Int(header.referenceBytes)
+        guard end >= Self.headerBytes else { return false }
         var offset = Self.headerBytes
         while offset < end {
             let text = offset + MemoryLayout<RecordHeader>.size
             guard text <= end else { return false }
             let header = start.loadUnaligned(fromByteOffset: offset, as: RecordHeader.self)
-            let (keyBytes, isLive) = (Int(header.keyBytes), header.valueBytes != .max)
-            let valueBytes = isLive ? Int(header.valueBytes) : 0
+            let (keyBytes, isLive) = (Int(header.keyBytes), header.valueBytes != RecordHeader.tombstone)
+            let isRenewal = header.valueBytes == RecordHeader.renewal
+            let valueBytes = isRenewal ? 8 : isLive ? Int(header.valueBytes) : 0
             guard keyBytes > 0, text + keyBytes + valueBytes <= end else { return false }
+            let value = start + text + keyBytes
             let record = Record(
                 key: UnsafeRawBufferPointer(start: start + text, count: keyBytes),
-                value: UnsafeRawBufferPointer(start: start + text + keyBytes, count: valueBytes),
+                value: UnsafeRawBufferPointer(start: value, count: isRenewal ? 0 : valueBytes),
                 deadline: header.deadline,
-                kind: isLive ? .live : .deleted
+                kind: isLive ? .live : .deleted,
+                renewed: isRenewal ? value.loadUnaligned(as: Version.self) : .none
             )
             body(record, offset)
             offset = text + keyBytes + valueBytes
@@ -117,7 +172,8 @@ struct StreamEntry {
     static func check(_ bytes: UnsafeRawBufferPointer, _ body: (Record) -> Void = { _ in }) -> Bool {
         var isWhole = true
         return forEach(in: bytes) { entry in
-            if !entry.forEachRecord({ record, _ in body(record) }) { isWhole = false }
+            let hasWholeRecords = entry.forEachRecord { record, _ in body(record) }
+            if !hasWholeRecords || !Reference.forEach(in: entry.result.references) { isWhole = false }
         } && isWhole
     }
 }

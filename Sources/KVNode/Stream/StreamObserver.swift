@@ -36,24 +36,27 @@ package struct ObservedRecord {
 }
 
 extension ShardStream {
-    /// Call it for each new entry of the primary, if there is an observer.
+    /// Call it for each new entry of the primary once it is applied, if there is an observer.
     @inline(never)
-    func show(_ header: StreamEntry.Header, _ records: [StreamEntry.Record], now: MonotonicTime) {
-        let entry = ObservedEntry(
+    func show(_ entry: StreamEntry, now: MonotonicTime) {
+        let header = entry.header
+        var records: [ObservedRecord] = []
+        entry.forEachRecord { record, _ in
+            var record = record
+            if !record.renewed.isNone, let stored = store?.liveRecord(record.key, hash: settings.pool.hash(record.key))
+            {
+                record.value = stored.value
+            }
+            records.append(ObservedRecord(record, header.version, now: now))
+        }
+        let observed = ObservedEntry(
             version: header.version,
             previous: header.previous,
             call: (header.call.client, header.call.number),
             isOpening: header.flags.contains(.opening),
-            records: records.map { ObservedRecord($0, header.version, now: now) }
+            records: records
         )
-        settings.observer?.didAppend(entry, shard: shard)
-    }
-
-    @inline(never)
-    func show(_ entry: StreamEntry, now: MonotonicTime) {
-        var records: [StreamEntry.Record] = []
-        entry.forEachRecord { record, _ in records.append(record) }
-        show(entry.header, records, now: now)
+        settings.observer?.didAppend(observed, shard: shard)
     }
 
     /// Shows the observer, if there is one, the copy with which a primary opens its view.

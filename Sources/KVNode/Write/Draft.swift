@@ -1,22 +1,25 @@
+import CKeyValueProto
 import KVCore
 import KVStorage
 import KVWire
 
 /// The keys that one call reads and writes, before they become an entry. It sees its own writes, and changes no table.
-/// It holds under the shard's lock.
+///
+/// It copies nothing: keys and values stay in the request or in the table. So it holds only under the shard's lock,
+/// where no record moves.
 struct Draft {
     /// What the call knows of one key.
     struct Item {
-        let key: [UInt8]
-        fileprivate let hash: UInt64
+        let key: UnsafeRawBufferPointer
+        let place: KeyPlace
+        fileprivate(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
         /// None = the key has no value.
         fileprivate(set) var version = Version.none
         /// By the monotonic clock; 0 = never.
         fileprivate(set) var deadline: UInt64 = 0
-        fileprivate(set) var valueBytes = 0
-        /// Nil = the table has it, or there is none.
-        fileprivate var newValue: [UInt8]?
-        /// The key and the value that the table has, in bytes.
+        /// The version under which the table has `value`; none = the value is new, or there is none.
+        fileprivate var storedVersion = Version.none
+        /// What the table's record takes, also if it is a tombstone.
         fileprivate var storedBytes = 0
         /// The entry has a record of it.
         fileprivate var isWritten = false
@@ -24,146 +27,230 @@ struct Draft {
         var hasValue: Bool { !version.isNone }
     }
 
+    typealias Response = UnsafeMutablePointer<Kv__WriteResponse>
+
+    /// A value of the table in the call's result. The entry names it instead of carrying it.
+    private struct Returned {
+        let response: Response
+        let reference: StreamEntry.Reference
+    }
+
     /// All replicas keep a call's result, so the values in it are limited.
     static let maxReturnedBytes = 1 << 20
+    /// A shorter value takes less than a reference to it.
+    private static let minReferencedBytes = 32
+    /// The least counter has so many characters.
+    static let maxDigits = 20
+    /// What a record takes in the table beside its key and its value.
+    private static let recordOverhead = 32
+    /// The encoding of a response without its value and its results takes no more.
+    private static let responseBytes = 72
+
+    /// The memory that `init` needs for a call with so many checks and operations.
+    static func scratchBytes(steps: Int) -> Int {
+        steps
+            * (MemoryLayout<Item>.stride + MemoryLayout<Returned>.stride + MemoryLayout<Kv__WriteResponse>.stride + 32)
+    }
 
     /// That of the entry.
     let version: Version
-    let isDurable: Bool
-    private let store: ShardStore
-    private let pool: MemoryPool
+    private unowned(unsafe) let store: ShardStore
     private let now: MonotonicTime
-    private let maxBytes: Int
-    private(set) var items: [Item] = []
+    /// The hashes of the first key that the call names.
+    private let firstPlace: KeyPlace
+    let items: UnsafeMutablePointer<Item>
+    private(set) var count = 0
+    private let returned: UnsafeMutablePointer<Returned>
+    private var returnedCount = 0
     private var returnedBytes = 0
-    private var copiedBytes = 0
+    /// The rest of the scratch memory.
+    private var spare: UnsafeMutableRawPointer
+    /// The place of the running operation's result: see `StreamEntry.Reference.place`.
+    var resultPlace = 0
 
-    /// - Parameter maxBytes: of an entry.
-    init(version: Version, isDurable: Bool, store: ShardStore, pool: MemoryPool, maxBytes: Int, now: MonotonicTime) {
+    @inline(__always)
+    init(
+        version: Version,
+        store: ShardStore,
+        firstPlace: KeyPlace,
+        steps: Int,
+        scratch: UnsafeMutableRawPointer,
+        now: MonotonicTime
+    ) {
         self.version = version
-        self.isDurable = isDurable
         self.store = store
-        self.pool = pool
-        self.maxBytes = maxBytes
+        self.firstPlace = firstPlace
         self.now = now
+        items = scratch.bindMemory(to: Item.self, capacity: steps)
+        returned = UnsafeMutableRawPointer(items + steps).bindMemory(to: Returned.self, capacity: steps)
+        spare = UnsafeMutableRawPointer(returned + steps)
+    }
+
+    /// Scratch memory. Each operation may take a response, a pointer and the digits of a counter.
+    mutating func allocate<Element>(_: Element.Type, count: Int) -> UnsafeMutablePointer<Element> {
+        defer { spare += (count * MemoryLayout<Element>.stride + 7) & ~7 }
+        return spare.bindMemory(to: Element.self, capacity: count)
     }
 
     // MARK: Reading
 
-    /// The index of a key's item. The call's result depends on a value's expiry, so the entry ends such a value.
-    mutating func find(_ key: [UInt8]) -> Int {
-        var item = Item(key: key, hash: key.withUnsafeBytes { pool.hash($0) })
-        if let index = items.firstIndex(where: { $0.hash == item.hash && $0.key == key }) { return index }
-        withRecord(of: item) { record in
-            item.storedBytes = key.count + record.value.count
-            if record.isExpired(at: now) { return item.isWritten = true }
-            (item.version, item.deadline, item.valueBytes) = (record.version, record.expiresAt, record.value.count)
+    /// A key's item. The call's result depends on a value's expiry, so the entry ends such a value.
+    mutating func find(_ key: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Item> {
+        let place = count == 0 ? firstPlace : KeyPlace(key, store.pool)
+        for index in 0..<count where items[index].place.hash == place.hash && items[index].key.hasSameBytes(as: key) {
+            return items + index
         }
-        items.append(item)
-        return items.count - 1
+        var item = Item(key: key, place: place)
+        if let record = store.stripe(place.hash).find(key, hash: place.hash) {
+            item.storedBytes = Self.recordOverhead + key.count + record.value.count
+            if record.hasValue(at: now) {
+                (item.value, item.deadline) = (record.value, record.expiresAt)
+                (item.version, item.storedVersion) = (record.version, record.version)
+            } else {
+                item.isWritten = record.kind == .live
+            }
+        }
+        (items + count).initialize(to: item)
+        count += 1
+        return items + count - 1
     }
 
-    /// Empty if the key has no value.
-    func value(_ index: Int) -> [UInt8] {
-        if let value = items[index].newValue { return value }
-        var value: [UInt8] = []
-        if items[index].hasValue { withRecord(of: items[index]) { value = Array($0.value) } }
-        return value
-    }
-
-    /// A value for the call's result.
-    mutating func returnedValue(_ index: Int) throws(Refusal) -> [UInt8] {
-        returnedBytes += items[index].valueBytes
+    /// Puts the key's value into a result.
+    mutating func returnValue(of item: UnsafePointer<Item>, in response: Response) throws(Refusal) {
+        let (value, stored) = (item.pointee.value, item.pointee.storedVersion)
+        returnedBytes += value.count
         guard returnedBytes <= Self.maxReturnedBytes else { throw .longResult(bytes: returnedBytes) }
-        return value(index)
+        response.pointee.value = .init(viewing: value)
+        guard !stored.isNone, value.count >= Self.minReferencedBytes else { return }
+        let reference = StreamEntry.Reference(key: item.pointee.key, version: stored, place: resultPlace)
+        (returned + returnedCount).initialize(to: Returned(response: response, reference: reference))
+        returnedCount += 1
     }
 
-    func ttlMillisecondsRemaining(_ index: Int) -> Int64 {
-        TimeToLive.remainingMilliseconds(deadline: items[index].deadline, now: now.milliseconds)
-    }
-
-    /// A missing condition holds.
-    func holds(_ condition: WriteCondition?, _ index: Int) -> Bool {
-        let item = items[index]
-        return switch condition?.test {
-        case nil: true
-        case .absent: !item.hasValue
-        case .present: item.hasValue
-        case .version(let wanted): item.version == wanted
-        case .value(let wanted): item.hasValue && item.valueBytes == wanted.count && value(index) == wanted
-        }
-    }
-
-    private func withRecord(of item: Item, _ body: (RecordView) -> Void) {
-        let stripe = store.stripe(item.hash)
-        stripe.lock()
-        defer { stripe.unlock() }
-        item.key.withUnsafeBytes { key in
-            if let record = stripe.find(key, hash: item.hash), record.kind == .live { body(record) }
-        }
+    func ttlMillisecondsRemaining(of item: UnsafePointer<Item>) -> Int64 {
+        TimeToLive.remainingMilliseconds(deadline: item.pointee.deadline, now: now.milliseconds)
     }
 
     // MARK: Writing
 
     /// - Parameter keepsDeadline: the time to live counts only if the key has no value.
-    mutating func set(_ index: Int, to value: [UInt8], ttlMilliseconds: Int64, keepsDeadline: Bool = false) {
-        if !keepsDeadline || !items[index].hasValue {
-            items[index].deadline = StreamEntry.Record.deadline(ttlMilliseconds: ttlMilliseconds, now: now)
-        }
-        items[index].newValue = value
-        items[index].valueBytes = value.count
-        items[index].version = version
-        items[index].isWritten = true
+    func set(
+        _ item: UnsafeMutablePointer<Item>,
+        to value: UnsafeRawBufferPointer,
+        ttlMilliseconds: Int64,
+        keepsDeadline: Bool = false
+    ) {
+        if !keepsDeadline || !item.pointee.hasValue { renew(item, ttlMilliseconds: ttlMilliseconds) }
+        (item.pointee.value, item.pointee.storedVersion) = (value, .none)
+        (item.pointee.version, item.pointee.isWritten) = (version, true)
     }
 
-    /// Writes a key's value again, with another time to live.
-    mutating func renew(_ index: Int, ttlMilliseconds: Int64) throws(Refusal) {
-        if items[index].newValue == nil { copiedBytes += items[index].valueBytes }
-        guard copiedBytes <= maxBytes else { throw .longEntry(bytes: copiedBytes) }
-        set(index, to: value(index), ttlMilliseconds: ttlMilliseconds)
+    /// Gives a key's value another time to live.
+    func renew(_ item: UnsafeMutablePointer<Item>, ttlMilliseconds: Int64) {
+        item.pointee.deadline = StreamEntry.Record.deadline(ttlMilliseconds: ttlMilliseconds, now: now)
+        (item.pointee.version, item.pointee.isWritten) = (version, true)
     }
 
-    mutating func delete(_ index: Int) {
-        let old = items[index]
-        // A durable Delete writes its tombstone all the same: a disk may have dropped an earlier one.
-        let isWritten = old.hasValue || old.isWritten || isDurable
-        items[index] = Item(key: old.key, hash: old.hash, storedBytes: old.storedBytes, isWritten: isWritten)
+    func delete(_ item: UnsafeMutablePointer<Item>) {
+        let old = item.pointee
+        item.pointee = Item(key: old.key, place: old.place, storedBytes: old.storedBytes)
+        item.pointee.isWritten = old.hasValue || old.isWritten
     }
 
     // MARK: The entry
 
-    /// Whether the entry has a record.
-    var hasWrites: Bool { items.contains { $0.isWritten } }
-
-    /// By how many bytes the keys and values in the table would grow.
-    var growth: Int {
-        items.reduce(0) { $0 + ($1.isWritten ? ($1.hasValue ? $1.key.count + $1.valueBytes : 0) - $1.storedBytes : 0) }
+    /// What the call's writes come to.
+    struct Totals {
+        var recordCount = 0
+        /// The entry takes no more.
+        var entryBytes = 0
+        /// By how many bytes the records in the table would grow.
+        var growth = 0
+        /// Some value needs another block of memory.
+        var resizesValue = false
     }
 
-    /// The entry's bytes: the header, a record for each key that was written, and the result.
-    func entry(_ header: StreamEntry.Header, result: MutationResponse) throws(Refusal) -> [UInt8] {
-        var end = StreamEntry.headerBytes
-        let recordBytes = MemoryLayout<StreamEntry.RecordHeader>.size
-        let size = items.reduce(end + result.maxEncodedBytes) {
-            $0 + ($1.isWritten ? recordBytes + $1.key.count + $1.valueBytes : 0)
+    /// - Parameter renews: all replicas have the table's values, so a new deadline travels without its value.
+    @inline(__always)
+    func totals(_ response: Response, renews: Bool) -> Totals {
+        var totals = Totals(entryBytes: StreamEntry.headerBytes + maxBytes(of: response))
+        for index in 0..<count where items[index].isWritten {
+            let item = items[index]
+            let growth = Self.recordOverhead + item.key.count + item.value.count - item.storedBytes
+            totals.recordCount += 1
+            totals.entryBytes += record(of: item, renews: renews).bytes
+            totals.growth += growth
+            if item.hasValue, growth != 0 { totals.resizesValue = true }
         }
-        guard size <= maxBytes else { throw .longEntry(bytes: size) }
-        return [UInt8](unsafeUninitializedCapacity: size) { buffer, count in
-            let start = UnsafeMutableRawPointer(buffer.baseAddress!)
-            for item in items where item.isWritten {
-                item.key.withUnsafeBytes { key in
-                    (item.newValue ?? []).withUnsafeBytes { value in
-                        let kind: RecordKind = item.hasValue ? .live : .deleted
-                        let record = StreamEntry.Record(key: key, value: value, deadline: item.deadline, kind: kind)
-                        record.write(to: start + end)
-                        end += record.bytes
-                    }
-                }
-            }
-            count = end + result.encode(to: start + end)
-            var header = header
-            (header.bytes, header.resultBytes) = (UInt32(count), UInt64(count - end))
-            start.storeBytes(of: header, as: StreamEntry.Header.self)
+        for index in 0..<returnedCount {
+            totals.entryBytes += returned[index].reference.bytes - returned[index].response.pointee.value.len
         }
+        return totals
+    }
+
+    /// The encoding of the response takes no more.
+    func maxBytes(of response: Response) -> Int {
+        Self.responseBytes * (1 + response.pointee.n_results) + returnedBytes
+    }
+
+    /// The response has values that the entry will only name.
+    var hasReferences: Bool { returnedCount > 0 }
+
+    /// Writes the header, a record for each key that was written, the references and the result. It takes the values
+    /// of the references out of the response.
+    @inline(__always)
+    func write(_ header: StreamEntry.Header, _ response: Response, renews: Bool, to start: UnsafeMutableRawPointer) {
+        var (header, end) = (header, StreamEntry.headerBytes)
+        for index in 0..<count where items[index].isWritten {
+            let record = record(of: items[index], renews: renews)
+            record.write(to: start + end)
+            end += record.bytes
+        }
+        let recordsEnd = end
+        for index in 0..<returnedCount {
+            returned[index].reference.write(to: start + end)
+            end += returned[index].reference.bytes
+            returned[index].response.pointee.value = .init()
+        }
+        let resultBytes = response.pointee.isEmpty ? 0 : response.pack(to: start + end)
+        (header.referenceBytes, header.resultBytes) = (UInt32(end - recordsEnd), UInt32(resultBytes))
+        header.bytes = UInt32(end + resultBytes)
+        start.storeBytes(of: header, as: StreamEntry.Header.self)
+    }
+
+    @inline(__always)
+    private func record(of item: Item, renews: Bool) -> StreamEntry.Record {
+        guard item.hasValue else { return StreamEntry.Record(key: item.key) }
+        var record = StreamEntry.Record(key: item.key, deadline: item.deadline, kind: .live)
+        if renews, !item.storedVersion.isNone { record.renewed = item.storedVersion } else { record.value = item.value }
+        return record
+    }
+}
+
+extension Draft.Item {
+    /// A missing condition holds.
+    func meets(_ condition: UnsafePointer<Kv__Condition>?) -> Bool {
+        guard let condition = condition?.pointee else { return true }
+        return switch condition.test_case {
+        case KV__CONDITION__TEST_ABSENT: !hasValue
+        case KV__CONDITION__TEST_PRESENT: hasValue
+        case KV__CONDITION__TEST_VERSION: version.rawValue == condition.version
+        default: hasValue && value.hasSameBytes(as: condition.value.view)
+        }
+    }
+}
+
+extension Kv__WriteResponse {
+    /// Its encoding has no bytes, as that of the usual Set.
+    fileprivate var isEmpty: Bool {
+        condition_failed | was_found == 0 && version | ticket == 0 && counter | ttl_ms_remaining == 0
+            && value.len | n_results == 0
+    }
+}
+
+extension Draft.Response {
+    /// - Returns: how many bytes protobuf-c has written.
+    func pack(to bytes: UnsafeMutableRawPointer) -> Int {
+        kv__write_response__pack(self, bytes.assumingMemoryBound(to: UInt8.self))
     }
 }

@@ -1,66 +1,101 @@
+import CKeyValueProto
 import KVCore
 import KVSharding
 import KVWire
 
-extension TransactRequest: KeyOperation {
+extension Kv__TransactRequest {
     /// Of each list, as in etcd.
-    static let maxCount = 128
+    private static let maxCount = 128
+
+    private typealias Operations = UnsafeBufferPointer<UnsafeMutablePointer<Kv__TransactRequest__Operation>?>
+
+    private var allChecks: UnsafeBufferPointer<UnsafeMutablePointer<Kv__TransactRequest__Check>?> {
+        UnsafeBufferPointer(start: checks, count: n_checks)
+    }
+
+    private func operations(isThen: Bool) -> Operations {
+        isThen ? Operations(start: then, count: n_then) : Operations(start: otherwise, count: n_otherwise)
+    }
+
+    var steps: Int { n_checks + max(n_then, n_otherwise) }
+
+    /// Empty = it has none.
+    var firstKey: UnsafeRawBufferPointer {
+        if n_checks > 0 { return allChecks[0]!.pointee.key.view }
+        return operations(isThen: n_then > 0).first??.pointee.mutation?.key ?? .init(start: nil, count: 0)
+    }
 
     func check(_ rules: RequestRules) throws(Refusal) {
-        guard max(checks.count, then.count, otherwise.count) <= Self.maxCount else { throw .invalid(.longTransaction) }
-        if checks.isEmpty && then.isEmpty && otherwise.isEmpty { throw .invalid(.emptyTransaction) }
-        for check in checks { try rules.check(key: check.key, condition: check.condition ?? WriteCondition()) }
-        for operation in then + otherwise {
-            let step = try operation.step
-            try step.check(rules)
-            if let write = step as? any MutationRequest, !write.call.isNone || write.durability != .ofServer {
-                throw .invalid(.operationWithCall)
-            }
+        guard max(n_checks, n_then, n_otherwise) <= Self.maxCount else { throw .invalid(.longTransaction) }
+        if steps == 0 { throw .invalid(.emptyTransaction) }
+        var shards: (first: Int?, differ: Bool) = (nil, false)
+        func note(_ key: UnsafeRawBufferPointer) {
+            let shard = rules.routing.shard(of: key)
+            shards = (shards.first ?? shard, shards.differ || shards.first ?? shard != shard)
         }
-        let shard = rules.shard(of: key)
-        if keys.contains(where: { rules.shard(of: $0) != shard }) { throw .severalShards }
+        for case let check? in allChecks {
+            try rules.check(check.pointee.key.view, check.pointee.condition)
+            if check.pointee.condition == nil { throw .invalid(.emptyCondition) }
+            note(check.pointee.key.view)
+        }
+        for case let operation? in [operations(isThen: true), operations(isThen: false)].joined() {
+            guard let mutation = operation.pointee.mutation else { throw .invalid(.emptyOperation) }
+            try mutation.check(rules)
+            let options = mutation.options
+            if !options.call.isNone || options.durability != .ofServer { throw .invalid(.operationWithCall) }
+            note(mutation.key)
+        }
+        if shards.differ { throw .severalShards }
     }
 
-    func run(in draft: inout Draft) throws(Refusal) -> MutationResponse {
-        var result = MutationResponse(version: draft.version)
-        for check in checks {
-            let index = draft.find(check.key)
-            if !draft.holds(check.condition, index) { result.isConditionFailed = true }
+    func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
+        response.pointee.version = draft.version.rawValue
+        // The result depends on every key, so each is read, also after a check has failed.
+        var isThen = true
+        for case let check? in allChecks
+        where !draft.find(check.pointee.key.view).pointee.meets(check.pointee.condition) {
+            (isThen, response.pointee.condition_failed) = (false, 1)
         }
-        for operation in result.isConditionFailed ? otherwise : then {
-            result.results.append(try operation.step.run(in: &draft))
+        let operations = operations(isThen: isThen)
+        let results = draft.allocate(Draft.Response?.self, count: operations.count)
+        (response.pointee.results, response.pointee.n_results) = (results, operations.count)
+        for (index, operation) in operations.enumerated() {
+            let result = draft.allocate(Kv__WriteResponse.self, count: 1)
+            (results[index], draft.resultPlace) = (result, index + 1)
+            try operation?.pointee.mutation?.run(in: &draft, result)
         }
-        return result
-    }
-
-    /// Names two of its keys that are of different shards, and says how to bring them together.
-    func explainShards(_ rules: RequestRules) -> String {
-        func describe(_ key: [UInt8]) -> String {
-            let tag = key.withUnsafeBytes { KeyRouting.tag(of: $0).map { [UInt8]($0) } }
-            let reason = tag.map { " by its tag \(quoted($0))" } ?? " and has no tag"
-            return "\(quoted(key)) is of shard \(rules.shard(of: key))\(rules.routing.hashTags ? reason : "")"
-        }
-        func quoted(_ bytes: [UInt8]) -> String { JSONText.quotedShort(String(decoding: bytes, as: UTF8.self)) }
-        let other = keys.first { rules.shard(of: $0) != rules.shard(of: key) } ?? key
-        let remedy =
-            rules.routing.hashTags
-            ? "give them the same tag, as in {user:7}:cart and {user:7}:orders"
-            : "a {tag} brings keys together only in a cluster that began with \"hashTags\": true in its map"
-        return "a transaction's keys must be of one shard, but \(describe(key)), and \(describe(other)): \(remedy)"
     }
 }
 
-extension TransactRequest.Operation {
-    fileprivate var step: any KeyOperation {
-        get throws(Refusal) {
-            switch request {
-            case .get(let get): return get
-            case .set(let set): return set
-            case .delete(let delete): return delete
-            case .increment(let increment): return increment
-            case .touch(let touch): return touch
-            case nil: throw .invalid(.emptyOperation)
-            }
+extension Kv__TransactRequest__Operation {
+    /// Nil = it has no request that this version knows.
+    fileprivate var mutation: Mutation? {
+        switch request_case {
+        case KV__TRANSACT_REQUEST__OPERATION__REQUEST_GET: .get(get)
+        case KV__TRANSACT_REQUEST__OPERATION__REQUEST_SET: .set(set)
+        case KV__TRANSACT_REQUEST__OPERATION__REQUEST_DELETE: .delete(delete_)
+        case KV__TRANSACT_REQUEST__OPERATION__REQUEST_INCREMENT: .increment(increment)
+        case KV__TRANSACT_REQUEST__OPERATION__REQUEST_TOUCH: .touch(touch)
+        default: nil
         }
+    }
+}
+
+extension TransactRequest {
+    /// Names two of its keys that are of different shards, and says how to bring them together.
+    func explainShards(_ routing: KeyRouting) -> String {
+        func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(routing.shard(of:)) }
+        func describe(_ key: [UInt8]) -> String {
+            let tag = key.withUnsafeBytes { KeyRouting.tag(of: $0).map { [UInt8]($0) } }
+            let reason = tag.map { " by its tag \(quoted($0))" } ?? " and has no tag"
+            return "\(quoted(key)) is of shard \(shard(of: key))\(routing.hashTags ? reason : "")"
+        }
+        func quoted(_ bytes: [UInt8]) -> String { JSONText.quotedShort(String(decoding: bytes, as: UTF8.self)) }
+        let other = keys.first { shard(of: $0) != shard(of: key) } ?? key
+        let remedy =
+            routing.hashTags
+            ? "give them the same tag, as in {user:7}:cart and {user:7}:orders"
+            : "a {tag} brings keys together only in a cluster that began with \"hashTags\": true in its map"
+        return "a transaction's keys must be of one shard, but \(describe(key)), and \(describe(other)): \(remedy)"
     }
 }

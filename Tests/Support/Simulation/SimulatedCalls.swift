@@ -112,6 +112,9 @@ final class SimulatedCalls {
         return Array("\(kind)\(lastName)".utf8)
     }
 
+    /// Most are so long that results refer to them, and do not copy them.
+    private func newSession() -> [UInt8] { newName(lastName % 4 == 0 ? "s" : "a session that is long enough, number ") }
+
     // MARK: The work
 
     private func increment(by amount: Int64, _ done: @escaping () -> Void) {
@@ -169,9 +172,9 @@ final class SimulatedCalls {
 
     /// Sets and Deletes that return the old value, some with a condition on it, and Gets that touch.
     private func swap(_ done: @escaping () -> Void) {
-        let (key, value) = (Array("swapped".utf8), random.chance(0.8) ? newName("s") : nil)
+        let (key, value) = (Array("swapped".utf8), random.chance(0.8) ? newSession() : nil)
         let expected = random.chance(0.4) && !lastSeen.isEmpty ? lastSeen : nil
-        let isTouch = random.chance(0.2)
+        let isTouch = random.chance(0.4)
         func ended(_ end: End, _ span: Span) {
             defer { done() }
             let condition = expected.map(Operation.Condition.value) ?? .none

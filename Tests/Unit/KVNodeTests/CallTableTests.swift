@@ -5,26 +5,49 @@ import Testing
 
 @testable import KVNode
 
+/// What a table knows of a call, as a value.
+private enum Knowledge: Equatable {
+    case new
+    case known(Version, [UInt8])
+    case tooOld
+}
+
+private typealias Outcome = (version: Version, response: [UInt8])
+
+extension CallTable {
+    fileprivate func knowledge(of call: CallID) -> Knowledge {
+        switch find(call) {
+        case .new: .new
+        case .known(let version, let response): .known(version, response.whole(in: nil)!)
+        case .tooOld: .tooOld
+        }
+    }
+
+    fileprivate mutating func note(_ call: CallID, _ outcome: Outcome) {
+        outcome.response.withUnsafeBytes { note(call, version: outcome.version, CallResult(response: $0)) }
+    }
+}
+
 @Suite struct CallTableTests {
     /// The rules of S5, as plainly as they can be written.
     private struct Model {
         struct Client {
             var firstOpen: UInt64 = 0
             var newestBegan: UInt64 = 0
-            var calls: [UInt64: (began: UInt64, result: CallResult)] = [:]
+            var calls: [UInt64: (began: UInt64, result: Outcome)] = [:]
         }
 
         var floor: UInt64 = 0
         var clients: [UInt64: Client] = [:]
 
-        func find(_ call: CallID) -> CallTable.Finding {
+        func find(_ call: CallID) -> Knowledge {
             let client = clients[call.client] ?? Client()
             if call.number < client.firstOpen { return .tooOld }
-            if let known = client.calls[call.number] { return .known(known.result) }
+            if let known = client.calls[call.number] { return .known(known.result.version, known.result.response) }
             return call.began <= floor ? .tooOld : .new
         }
 
-        mutating func note(_ call: CallID, _ result: CallResult) {
+        mutating func note(_ call: CallID, _ result: Outcome) {
             var client = clients[call.client] ?? Client()
             client.firstOpen = max(client.firstOpen, call.firstOpen)
             client.newestBegan = max(client.newestBegan, call.began)
@@ -41,12 +64,6 @@ import Testing
 
     /// Clients whose calls arrive in any order and more than once, and whose clocks go back and forth.
     private struct Traffic {
-        nonisolated(unsafe) static let responses = {
-            let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: 200, alignment: 1)
-            bytes.copyBytes(from: 0..<200)
-            return UnsafeRawBufferPointer(bytes)
-        }()
-
         var random: SeededRandom
         let clientCount: Int
         var series: [UInt64: CallSeries] = [:]
@@ -69,10 +86,10 @@ import Testing
             return calls[calls.count - 1 - age]
         }
 
-        mutating func result() -> CallResult {
+        mutating func result() -> Outcome {
             let start = random.number(0...100)
-            let response = Self.responses[start..<start + (random.chance(0.3) ? random.number(1...100) : 0)]
-            return CallResult(version: Version(rawValue: now), response: UnsafeRawBufferPointer(rebasing: response))
+            let response = start..<start + (random.chance(0.3) ? random.number(1...100) : 0)
+            return (Version(rawValue: now), response.map(UInt8.init))
         }
     }
 
@@ -85,7 +102,7 @@ import Testing
         var (knownCount, tooOldCount) = (0, 0)
         for _ in 0..<4000 {
             let call = traffic.next()
-            let finding = table.find(call)
+            let finding = table.knowledge(of: call)
             try #require(finding == model.find(call))
             switch finding {
             case .known: knownCount += 1
@@ -116,7 +133,7 @@ import Testing
         func write(count: Int, isStreamed: Bool) {
             for _ in 0..<count {
                 let call = traffic.next()
-                guard source.find(call) == .new else { continue }
+                guard source.knowledge(of: call) == .new else { continue }
                 let result = traffic.result()
                 source.note(call, result)
                 if isStreamed { copy.note(call, result) }
@@ -132,7 +149,7 @@ import Testing
             let isMerged = part.withUnsafeBytes { copy.merge($0) }
             #expect(isMerged)
         }
-        let differing = traffic.calls.filter { copy.find($0) != source.find($0) }
+        let differing = traffic.calls.filter { copy.knowledge(of: $0) != source.knowledge(of: $0) }
         #expect(differing.isEmpty)
     }
 
@@ -140,7 +157,7 @@ import Testing
         var table = CallTable(seed: 1)
         for number in 1...10_000 as ClosedRange<UInt64> {
             let call = CallID(client: 1, number: number, firstOpen: number - min(number, 3), began: number)
-            table.note(call, CallResult(version: Version(rawValue: number)))
+            table.note(call, (Version(rawValue: number), []))
         }
         let bytes = table.bytes
         #expect(bytes < 2000)
@@ -148,7 +165,7 @@ import Testing
 
     @Test func bytesThatAreNoPartAreRefused() {
         var source = CallTable(seed: 1)
-        source.note(CallID(client: 1, number: 1, firstOpen: 1, began: 5), CallResult(version: Version(rawValue: 1)))
+        source.note(CallID(client: 1, number: 1, firstOpen: 1, began: 5), (Version(rawValue: 1), []))
         let part = source.part(0, of: 1)
         for bytes in [[], Array(part.prefix(7)), Array(part.dropLast()), part.map { _ in 0 }] {
             var table = CallTable(seed: 2)

@@ -1,6 +1,7 @@
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVSharding
 import KVStorage
 import KVWire
 import SimulatedDisk

@@ -57,8 +57,8 @@ import Testing
     }
 
     /// R9: n1 does not hear that n2 joins, and goes on alone for a while.
-    @Test(arguments: [nil, Ablation.copyView]) func aCopyComesFromAMemberThatKnowsOfIt(without rule: Ablation?) throws {
-        let cluster = try cluster(["n1"], ["n1", "n2"], without: rule)
+    @Test func aCopyComesFromAMemberThatKnowsOfIt() throws {
+        let cluster = try cluster(["n1"], ["n1", "n2"], without: nil)
         cluster.registry.cutOff = ["n1"]
         cluster.network.holds = { $0.isAnswer && $0.link.to == "n1" }
         let map = try makeMap([["n1", "n2"]])
@@ -70,6 +70,6 @@ import Testing
         cluster.release()
         #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
         cluster.run(milliseconds: 1000)
-        #expect(cluster.get("key", on: "n2") == (rule == nil ? "new" : "old"))
+        #expect(cluster.get("key", on: "n2") == "new")
     }
 }

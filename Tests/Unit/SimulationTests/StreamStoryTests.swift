@@ -140,7 +140,7 @@ import Testing
         let cluster = story.cluster
         cluster.network.holds = { $0.isStore && $0.link.to == "n2" && !$0.hasEntries }
         #expect(cluster.set("a", "1", on: "n1") == "done")
-        cluster.run(milliseconds: 20)
+        cluster.run(milliseconds: 120)
         cluster.crash("n1")
         cluster.network.holds = { $0.link.from == "n2" && $0.hasEntries || $0.isStore && $0.link == Link("n2", "n3") }
         story.waitForMembers(["n2", "n3"])

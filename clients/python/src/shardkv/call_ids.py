@@ -18,11 +18,14 @@ def new_client_number() -> int:
 class CallSeries:
     """Gives the ids of one client's calls to one shard."""
 
-    def __init__(self, client: int, wall: Callable[[], float] = time.time) -> None:
+    def __init__(self, client: int, wall: Callable[[], float] = time.time, lanes: list[int] | None = None) -> None:
+        """lanes: those that no open call has. The series of all shards share the list."""
         self._client = client
+        self._lanes = [] if lanes is None else lanes
         self._wall = wall
         self._number = 0
-        self._open: OrderedDict[int, None] = OrderedDict()
+        self._open: OrderedDict[int, int] = OrderedDict()
+        """The lane of each open call."""
         self._offset_ms = 0
         """How far the shard's clock is ahead of the client's."""
         self._floor_ms = 0
@@ -30,13 +33,14 @@ class CallSeries:
     def begin(self, call: kv_pb2.CallId) -> None:
         """Opens a call, and fills in its id. `end` must follow, whatever becomes of it."""
         self._number += 1
-        self._open[self._number] = None
+        call.lane = self._open[self._number] = self._lanes.pop() if self._lanes else new_client_number()
         call.client, call.number, call.first_open = self._client, self._number, next(iter(self._open))
         call.began_ms = max(self._now_ms() + self._offset_ms, self._floor_ms + 1) % 2**64
 
     def end(self, call: kv_pb2.CallId) -> None:
         """The client will not send this call again."""
-        self._open.pop(call.number, None)
+        if lane := self._open.pop(call.number, None):
+            self._lanes.append(lane)
 
     def adjust(self, server_time_ms: int, floor_ms: int) -> None:
         """Takes in the times of a refusal with the reason TOO_OLD, so that the shard accepts the next call."""

@@ -34,7 +34,8 @@ class Link(ABC):
         self.loop = loop
         self.cluster = cluster
         self.connections = NodeConnections(loop, cluster)
-        self.series: defaultdict[int, CallSeries] = defaultdict(lambda: CallSeries(new_client_number()))
+        lanes: list[int] = []
+        self.series: defaultdict[int, CallSeries] = defaultdict(lambda: CallSeries(new_client_number(), lanes=lanes))
         """By shard. Each has a client number of its own: the servers may route by another map."""
         self.views = ViewSearch(self)
         self.alarms = 0

@@ -1,0 +1,190 @@
+import KVCore
+import KVStorage
+import KVWire
+import Synchronization
+
+/// The result of a write, as its entry has it.
+struct CallResult {
+    /// The encoded WriteResponse, without the values of `references`.
+    var response = UnsafeRawBufferPointer(start: nil, count: 0)
+    /// `StreamEntry.Reference`s, one behind the other.
+    var references = UnsafeRawBufferPointer(start: nil, count: 0)
+}
+
+/// A call's response in a call table. A short one lies in the table itself. Its table calls `release`.
+struct KeptResponse: BitwiseCopyable {
+    private struct Loan {
+        let place: Int
+        let value: SharedValues.Pointer
+    }
+
+    /// The head of a block of the heap. The loans follow it, and then the response.
+    private struct Block {
+        let lane: UInt64
+        let loanCount: Int
+        let responseBytes: Int
+
+        var bytes: Int { MemoryLayout<Block>.stride + loanCount * MemoryLayout<Loan>.stride + responseBytes }
+    }
+
+    private static var maxShortBytes: Int { 32 }
+    private static var large: Int { -1 }
+
+    /// The response's size, `large`, or less than that if it is forgotten.
+    private var size = Self.large - 1
+    /// The response, or the address of its block.
+    private var words: (UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0)
+
+    /// The call has taken effect, and its response is no longer known.
+    static var forgotten: KeptResponse { KeptResponse() }
+
+    private init() {}
+
+    /// The result is forgotten at once if the table lacks one of its values, as that of a joining replica may.
+    /// - Parameter mayAllocate: there is memory for a large response.
+    @inline(__always)
+    init(
+        _ result: CallResult,
+        lane: UInt64,
+        in store: ShardStore?,
+        _ shared: inout SharedValues,
+        counting bytes: inout Int,
+        mayAllocate: () -> Bool
+    ) {
+        guard result.references.isEmpty, result.response.count <= Self.maxShortBytes else {
+            if mayAllocate() { makeBlock(result, lane: lane, in: store, &shared, counting: &bytes) }
+            return
+        }
+        size = result.response.count
+        if size > 0 { withUnsafeMutableBytes(of: &words) { $0.copyMemory(from: result.response) } }
+    }
+
+    private mutating func makeBlock(
+        _ result: CallResult,
+        lane: UInt64,
+        in store: ShardStore?,
+        _ shared: inout SharedValues,
+        counting bytes: inout Int
+    ) {
+        var loanCount = 0
+        StreamEntry.Reference.forEach(in: result.references) { _ in loanCount += 1 }
+        let head = Block(lane: lane, loanCount: loanCount, responseBytes: result.response.count)
+        let block = allocate(head.bytes, counting: &bytes).initializeMemory(as: Block.self, to: head)
+        (size, words.0) = (Self.large, UInt64(UInt(bitPattern: block)))
+        var (next, isWhole) = (UnsafeMutableRawPointer(block + 1), true)
+        StreamEntry.Reference.forEach(in: result.references) { reference in
+            let hash = store?.pool.hash(reference.key) ?? 0
+            if store?.liveRecord(reference.key, hash: hash)?.version != reference.version { isWhole = false }
+            let loan = Loan(place: reference.place, value: shared.share(reference.key, hash: hash))
+            next = UnsafeMutableRawPointer(next.initializeMemory(as: Loan.self, to: loan) + 1)
+        }
+        UnsafeMutableRawBufferPointer(start: next, count: head.responseBytes).copyMemory(from: result.response)
+        if !isWhole { release(&shared, counting: &bytes) }
+    }
+
+    var isForgotten: Bool { size < Self.large }
+
+    /// The lane of a response that takes memory of its own; nil = it takes none.
+    var laneIfLarge: UInt64? { block?.pointee.lane }
+
+    private var block: UnsafeMutablePointer<Block>? {
+        size == Self.large ? UnsafeMutablePointer(bitPattern: UInt(words.0)) : nil
+    }
+
+    private var loans: UnsafeBufferPointer<Loan> {
+        let start = block.map { UnsafeRawPointer($0 + 1).assumingMemoryBound(to: Loan.self) }
+        return UnsafeBufferPointer(start: start, count: block?.pointee.loanCount ?? 0)
+    }
+
+    /// Frees its memory, and forgets the response if that was there.
+    @inline(__always)
+    mutating func release(_ shared: inout SharedValues, counting bytes: inout Int) {
+        guard let block else { return }
+        for loan in loans { shared.release(loan.value) }
+        deallocate(block, block.pointee.bytes, counting: &bytes)
+        self = .forgotten
+    }
+
+    /// `release` for a table that ends, together with its shared values.
+    func destroy() {
+        guard let block else { return }
+        var bytes = 0
+        for loan in loans { loan.value.release(counting: &bytes) }
+        deallocate(block, 0, counting: &bytes)
+    }
+
+    /// What `portable` takes at most.
+    func portableBytes(in store: ShardStore?) -> Int {
+        let isInTable = loans.allSatisfy { $0.value.record(in: store) != nil }
+        return loans.reduce(block?.pointee.responseBytes ?? Self.maxShortBytes) {
+            $0 + 16 + (isInTable ? $1.value.key.count : $1.value.bytes(in: store)?.count ?? 0)
+        }
+    }
+
+    /// Without the values of the loans.
+    private var stripped: [UInt8] {
+        guard let block else { return withUnsafeBytes(of: words) { Array($0.prefix(max(0, size))) } }
+        return Array(
+            UnsafeRawBufferPointer(start: loans.baseAddress! + loans.count, count: block.pointee.responseBytes)
+        )
+    }
+
+    /// The encoded response as its caller got it; nil = it is forgotten.
+    func whole(in store: ShardStore?) -> [UInt8]? {
+        if isForgotten { return nil }
+        if loans.isEmpty { return stripped }
+        guard var response = try? MutationResponse(decoding: stripped) else { return nil }
+        for loan in loans {
+            guard let value = loan.value.bytes(in: store), loan.place <= response.results.count else { return nil }
+            if loan.place == 0 {
+                response.value = Array(value)
+            } else {
+                response.results[loan.place - 1].value = Array(value)
+            }
+        }
+        return response.encoded()
+    }
+
+    /// The parts of a `CallResult`, for a replica that has the same records; nil = it is forgotten.
+    func portable(in store: ShardStore?) -> (response: [UInt8], references: [UInt8])? {
+        if isForgotten { return nil }
+        var references: [UInt8] = []
+        for loan in loans {
+            guard let record = loan.value.record(in: store) else { return whole(in: store).map { ($0, []) } }
+            let reference = StreamEntry.Reference(key: record.key, version: record.version, place: loan.place)
+            references += repeatElement(0, count: reference.bytes)
+            references.withUnsafeMutableBytes { reference.write(to: $0.baseAddress! + $0.count - reference.bytes) }
+        }
+        return (stripped, references)
+    }
+}
+
+/// When the newest call of each lane began, as far as a node has seen (S5). It forgets a lane when another one takes
+/// its place, which only keeps a result for longer.
+final class Lanes: @unchecked Sendable {
+    private static let count = 8192
+    /// A word has the time in these bits, and a part of the lane's number above them.
+    private static let timeMask: UInt64 = 1 << 42 - 1
+
+    private let words = UnsafeMutablePointer<Atomic<UInt64>>.allocate(capacity: count)
+
+    init() {
+        UnsafeMutableRawPointer(words).initializeMemory(as: UInt8.self, repeating: 0, count: 8 * Self.count)
+    }
+
+    deinit { words.deallocate() }
+
+    @inline(__always)
+    func note(_ call: CallID) {
+        guard call.lane != 0, !isOver(lane: call.lane, began: call.began) else { return }
+        let word = call.lane & ~Self.timeMask | call.began & Self.timeMask
+        words[Int(call.lane % UInt64(Self.count))].store(word, ordering: .relaxed)
+    }
+
+    /// Whether a later call of the lane has shown that this one has ended.
+    @inline(__always)
+    func isOver(lane: UInt64, began: UInt64) -> Bool {
+        let word = words[Int(lane % UInt64(Self.count))].load(ordering: .relaxed)
+        return lane != 0 && (word ^ lane) & ~Self.timeMask == 0 && word & Self.timeMask > began & Self.timeMask
+    }
+}

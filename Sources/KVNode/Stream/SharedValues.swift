@@ -1,0 +1,158 @@
+import Glibc
+import KVCore
+import KVStorage
+
+/// The values of a shard's table that the results of open calls have returned (S5).
+///
+/// Such a result refers to the value instead of keeping a copy. Only when a write replaces the value, it is copied:
+/// once for all results that refer to it.
+struct SharedValues: ~Copyable {
+    /// The key follows it.
+    struct Value {
+        enum Place {
+            case table
+            case copy(UnsafeMutableRawBufferPointer)
+            /// There was no memory for a copy.
+            case lost
+        }
+
+        /// The next one of its bucket, while it is in the table.
+        fileprivate var next: Pointer?
+        fileprivate let hash: UInt64
+        fileprivate let keyBytes: Int
+        fileprivate var users = 1
+        fileprivate(set) var place = Place.table
+    }
+
+    typealias Pointer = UnsafeMutablePointer<Value>
+
+    /// The memory that it takes.
+    private(set) var bytes = 0
+    /// How many of the values are in the table.
+    private(set) var count = 0
+    private var buckets = UnsafeMutableBufferPointer<Pointer?>(start: nil, count: 0)
+
+    /// Its owner frees the values.
+    deinit { buckets.deallocate() }
+
+    /// Refers to the value that the key has now. `release` must follow.
+    mutating func share(_ key: UnsafeRawBufferPointer, hash: UInt64) -> Pointer {
+        if count >= buckets.count { resize(to: max(8, 2 * buckets.count)) }
+        let link = link(to: key, hash: hash)
+        if let known = link.pointee {
+            known.pointee.users += 1
+            return known
+        }
+        let value = allocate(MemoryLayout<Value>.stride + key.count, counting: &bytes)
+            .initializeMemory(as: Value.self, to: Value(hash: hash, keyBytes: key.count))
+        UnsafeMutableRawPointer(value + 1).copyMemory(from: key.baseAddress!, byteCount: key.count)
+        link.pointee = value
+        count += 1
+        return value
+    }
+
+    mutating func release(_ value: Pointer) {
+        if value.pointee.users == 1, case .table = value.pointee.place {
+            unlink(link(to: value.key, hash: value.pointee.hash))
+        }
+        value.release(counting: &bytes)
+    }
+
+    /// A write is about to give the key another value, or none.
+    /// - Parameter old: the key's value; nil = it has none, or there is no memory for a copy.
+    @inline(__always)
+    mutating func willReplace(_ key: UnsafeRawBufferPointer, hash: UInt64, old: () -> UnsafeRawBufferPointer?) {
+        guard count > 0, case let link = link(to: key, hash: hash), let value = link.pointee else { return }
+        unlink(link)
+        guard let old = old() else { return value.pointee.place = .lost }
+        let copy = UnsafeMutableRawBufferPointer(start: allocate(old.count, counting: &bytes), count: old.count)
+        copy.copyMemory(from: old)
+        value.pointee.place = .copy(copy)
+    }
+
+    /// Gives the memory of an empty index back.
+    mutating func trim() { if count == 0 { resize(to: 0) } }
+
+    /// Where the pointer to the key's value is, or belongs.
+    private func link(to key: UnsafeRawBufferPointer, hash: UInt64) -> UnsafeMutablePointer<Pointer?> {
+        var link = buckets.baseAddress.unsafelyUnwrapped + Int(hash >> 32) & (buckets.count - 1)
+        while let value = link.pointee, value.pointee.hash != hash || !value.key.hasSameBytes(as: key) {
+            link = value.pointer(to: \.next).unsafelyUnwrapped
+        }
+        return link
+    }
+
+    private mutating func unlink(_ link: UnsafeMutablePointer<Pointer?>) {
+        link.pointee = link.pointee?.pointee.next
+        count -= 1
+    }
+
+    private mutating func resize(to bucketCount: Int) {
+        let old = buckets
+        buckets = bucketCount == 0 ? .init(start: nil, count: 0) : .allocate(capacity: bucketCount)
+        buckets.initialize(repeating: nil)
+        for var next in old {
+            while let value = next {
+                next = exchange(&value.pointee.next, with: nil)
+                link(to: value.key, hash: value.pointee.hash).pointee = value
+            }
+        }
+        bytes += (bucketCount - old.count) * MemoryLayout<Pointer?>.stride
+        old.deallocate()
+    }
+}
+
+extension SharedValues.Pointer {
+    var key: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: self + 1, count: pointee.keyBytes) }
+
+    /// Frees the value with its last user, whatever the index has.
+    func release(counting bytes: inout Int) {
+        pointee.users -= 1
+        guard pointee.users == 0 else { return }
+        if case .copy(let copy) = pointee.place { KVNode.deallocate(copy.baseAddress!, copy.count, counting: &bytes) }
+        KVNode.deallocate(self, MemoryLayout<SharedValues.Value>.stride + pointee.keyBytes, counting: &bytes)
+    }
+
+    /// The key's record, if the value is still the table's. It holds under the shard's lock.
+    func record(in store: ShardStore?) -> RecordView? {
+        guard case .table = pointee.place else { return nil }
+        return store?.liveRecord(key, hash: pointee.hash)
+    }
+
+    /// Nil = the value is lost. It holds under the shard's lock.
+    func bytes(in store: ShardStore?) -> UnsafeRawBufferPointer? {
+        if case .copy(let copy) = pointee.place { UnsafeRawBufferPointer(copy) } else { record(in: store)?.value }
+    }
+}
+
+extension ShardStore {
+    /// A key's value, whatever its deadline. The caller holds the shard's lock, without which no record changes.
+    @inline(__always)
+    func liveRecord(_ key: UnsafeRawBufferPointer, hash: UInt64) -> RecordView? {
+        stripe(hash).find(key, hash: hash).flatMap { $0.kind == .live ? $0 : nil }
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    @inline(__always)
+    func hasSameBytes(as other: UnsafeRawBufferPointer) -> Bool {
+        count == other.count && (count == 0 || memcmp(baseAddress!, other.baseAddress!, count) == 0)
+    }
+}
+
+/// What the system's allocator takes for each block.
+private let blockOverhead = 16
+
+/// Takes memory from the heap, and adds it to a count.
+@inline(__always)
+func allocate(_ byteCount: Int, counting bytes: inout Int) -> UnsafeMutableRawPointer {
+    guard let memory = malloc(byteCount) else { fatalError("out of memory for \(byteCount) bytes") }
+    bytes += byteCount + blockOverhead
+    return memory
+}
+
+@inline(__always)
+func deallocate(_ memory: UnsafeMutableRawPointer, _ byteCount: Int, counting bytes: inout Int) {
+    bytes -= byteCount + blockOverhead
+    free(memory)
+}

@@ -1,0 +1,269 @@
+import CKeyValueProto
+import KVCore
+import KVSharding
+import KVWire
+
+/// A write as protobuf-c has unpacked it, and what it does at the primary. Only its effect and its result reach the
+/// replicas, so they need not know it.
+enum Mutation {
+    /// What a Lock does if it cannot have the lock.
+    enum Turn {
+        /// Nobody waits for the lock. If another owner has it, the call is refused, and then joins the queue.
+        case unqueued
+        /// It is the first of the queue, and fails only if another owner has the lock.
+        case first
+        /// It is behind another waiter, and also fails if the lock is free.
+        case behind
+    }
+
+    case set(UnsafePointer<Kv__SetRequest>)
+    case delete(UnsafePointer<Kv__DeleteRequest>)
+    case increment(UnsafePointer<Kv__IncrementRequest>)
+    case touch(UnsafePointer<Kv__TouchRequest>)
+    case transact(UnsafePointer<Kv__TransactRequest>)
+    case lock(UnsafePointer<Kv__LockRequest>, Turn)
+    /// Only as an operation of a transaction.
+    case get(UnsafePointer<Kv__GetRequest>)
+
+    /// The fields that all writes have.
+    struct Options {
+        var view: UInt64 = 0
+        var call = CallID.none
+        var durability = DurabilityLevel.ofServer
+    }
+
+    /// The first key that it names, by which it is routed.
+    @inline(__always)
+    var key: UnsafeRawBufferPointer {
+        switch self {
+        case .set(let request): request.pointee.key.view
+        case .delete(let request): request.pointee.key.view
+        case .increment(let request): request.pointee.key.view
+        case .touch(let request): request.pointee.key.view
+        case .transact(let request): request.pointee.firstKey
+        case .lock(let request, _): request.pointee.key.view
+        case .get(let request): request.pointee.key.view
+        }
+    }
+
+    @inline(__always)
+    var options: Options {
+        func options(_ view: UInt64, _ call: UnsafeMutablePointer<Kv__CallId>?, _ level: Kv__Durability) -> Options {
+            Options(view: view, call: CallID(call), durability: DurabilityLevel(level))
+        }
+        return switch self {
+        case .set(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability)
+        case .delete(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability)
+        case .increment(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability)
+        case .touch(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability)
+        case .transact(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability)
+        case .lock(let it, _): options(it.pointee.view, it.pointee.call, it.pointee.durability)
+        case .get: Options()
+        }
+    }
+
+    /// How many checks and operations it may run.
+    var steps: Int { if case .transact(let request) = self { request.pointee.steps } else { 1 } }
+
+    /// Refuses what is wrong whatever the keys hold.
+    func check(_ rules: RequestRules) throws(Refusal) {
+        switch self {
+        case .set(let it):
+            try rules.check(key, value: it.pointee.value.len, ttlMilliseconds: it.pointee.ttl_ms, it.pointee.condition)
+        case .delete(let it): try rules.check(key, it.pointee.condition)
+        case .increment(let it): try rules.check(key, value: 0, ttlMilliseconds: it.pointee.ttl_ms)
+        case .touch(let it): try rules.check(key, ttlMilliseconds: it.pointee.ttl_ms, it.pointee.condition)
+        case .transact(let it): try it.pointee.check(rules)
+        case .lock(let it, _):
+            try rules.check(key, value: it.pointee.owner.len, ttlMilliseconds: it.pointee.ttl_ms)
+            if it.pointee.owner.len == 0 || it.pointee.ttl_ms == 0 { throw .invalid(.lockWithoutOwnerOrEnd) }
+        case .get: try rules.check(key)
+        }
+    }
+
+    /// Reads and writes keys of one shard, and fills in the response. If it throws, nothing happens.
+    func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
+        kv__write_response__init(response)
+        switch self {
+        case .set(let request): try draft.set(request.pointee, response)
+        case .delete(let request): try draft.delete(request.pointee, response)
+        case .increment(let request): try draft.increment(request.pointee, response)
+        case .touch(let request): try draft.touch(request.pointee, response)
+        case .transact(let request): try request.pointee.run(in: &draft, response)
+        case .lock(let request, let turn): try draft.lock(request.pointee, turn, response)
+        case .get(let request): try draft.get(request.pointee, response)
+        }
+    }
+}
+
+extension Method {
+    /// The request of a method that writes; nil = it is another method.
+    var writeRequest: (any MutationRequest.Type)? {
+        switch self {
+        case .set, .passOn: SetRequest.self
+        case .delete: DeleteRequest.self
+        case .increment: IncrementRequest.self
+        case .touch: TouchRequest.self
+        case .transact: TransactRequest.self
+        case .lock: LockRequest.self
+        default: nil
+        }
+    }
+}
+
+/// What a server demands of the parts of a request.
+struct RequestRules {
+    /// The limits of new values and their keys.
+    let limits: Limits
+    /// The longest key that may have a value from before a limit was lowered.
+    let storedKeyBytes: Int
+    let routing: KeyRouting
+
+    /// - Parameter value: the size of what the request stores under the key; nil = it stores no new value.
+    @inline(__always)
+    func check(
+        _ key: UnsafeRawBufferPointer,
+        value: Int? = nil,
+        ttlMilliseconds: Int64 = 0,
+        _ condition: UnsafePointer<Kv__Condition>? = nil
+    ) throws(Refusal) {
+        if let value, value > limits.maxValueBytes { throw .longValue(bytes: value) }
+        if key.isEmpty { throw .emptyKey }
+        if key.count > (value == nil ? storedKeyBytes : limits.maxKeyBytes) { throw .longKey(bytes: key.count) }
+        if ttlMilliseconds < 0 { throw .negativeTimeToLive(milliseconds: ttlMilliseconds) }
+        if condition?.pointee.isEmpty == true { throw .invalid(.emptyCondition) }
+    }
+}
+
+extension Kv__Condition {
+    fileprivate var isEmpty: Bool {
+        switch test_case {
+        case KV__CONDITION__TEST_ABSENT: absent == 0
+        case KV__CONDITION__TEST_PRESENT: present == 0
+        case KV__CONDITION__TEST_VERSION: version == 0
+        default: test_case != KV__CONDITION__TEST_VALUE
+        }
+    }
+}
+
+extension Kv__SetRequest {
+    /// It reads nothing and has an empty result, so a witness can take it (S10).
+    var isReplicable: Bool { condition == nil && with_version | with_old_value | keep_ttl == 0 }
+}
+
+// MARK: What each write does
+
+extension Draft {
+    fileprivate mutating func get(_ request: Kv__GetRequest, _ response: Response) throws(Refusal) {
+        let item = find(request.key.view)
+        _ = try begin(item, if: nil, withValue: request.metadata_only == 0, response)
+        response.pointee.version = item.pointee.version.rawValue
+        response.pointee.ttl_ms_remaining = ttlMillisecondsRemaining(of: item)
+    }
+
+    fileprivate mutating func set(_ request: Kv__SetRequest, _ response: Response) throws(Refusal) {
+        let item = find(request.key.view)
+        let holds = try begin(item, if: request.condition, withValue: request.with_old_value != 0, response)
+        if request.with_old_value == 0 { response.pointee.was_found = 0 }
+        guard holds else { return }
+        set(item, to: request.value.view, ttlMilliseconds: request.ttl_ms, keepsDeadline: request.keep_ttl != 0)
+        if request.with_version != 0 { response.pointee.version = version.rawValue }
+    }
+
+    fileprivate mutating func delete(_ request: Kv__DeleteRequest, _ response: Response) throws(Refusal) {
+        let item = find(request.key.view)
+        if try begin(item, if: request.condition, withValue: request.with_old_value != 0, response) { delete(item) }
+    }
+
+    fileprivate mutating func touch(_ request: Kv__TouchRequest, _ response: Response) throws(Refusal) {
+        let item = find(request.key.view)
+        guard try begin(item, if: request.condition, withValue: request.with_value != 0, response),
+            item.pointee.hasValue
+        else { return }
+        renew(item, ttlMilliseconds: request.ttl_ms)
+        response.pointee.version = version.rawValue
+    }
+
+    fileprivate mutating func increment(_ request: Kv__IncrementRequest, _ response: Response) throws(Refusal) {
+        let item = find(request.key.view)
+        guard let counter = item.pointee.hasValue ? Int64(digits: item.pointee.value) : 0 else { throw .notACounter }
+        (response.pointee.was_found, response.pointee.counter) = (item.pointee.hasValue ? 1 : 0, counter)
+        let (sum, overflows) = counter.addingReportingOverflow(request.amount)
+        if request.bound_case == KV__INCREMENT_REQUEST__BOUND_LIMIT,
+            overflows || (request.amount < 0 ? sum < request.limit : sum > request.limit)
+        {
+            response.pointee.condition_failed = 1
+        } else {
+            guard !overflows else { throw .overflow(counter: counter) }
+            let digits = sum.digits(in: allocate(UInt8.self, count: Self.maxDigits))
+            set(item, to: digits, ttlMilliseconds: request.ttl_ms, keepsDeadline: true)
+            response.pointee.counter = sum
+        }
+        response.pointee.version = item.pointee.version.rawValue
+        response.pointee.ttl_ms_remaining = ttlMillisecondsRemaining(of: item)
+    }
+
+    fileprivate mutating func lock(_ request: Kv__LockRequest, _ turn: Mutation.Turn, _ response: Response)
+        throws(Refusal)
+    {
+        let item = find(request.key.view)
+        response.pointee.was_found = item.pointee.hasValue ? 1 : 0
+        if item.pointee.hasValue ? item.pointee.value.hasSameBytes(as: request.owner.view) : turn != .behind {
+            set(item, to: request.owner.view, ttlMilliseconds: request.ttl_ms)
+            return response.pointee.version = version.rawValue
+        }
+        if turn == .unqueued { throw .lockIsHeld }
+        try returnValue(of: item, in: response)
+        (response.pointee.condition_failed, response.pointee.ticket) = (1, request.ticket)
+        response.pointee.version = item.pointee.version.rawValue
+        response.pointee.ttl_ms_remaining = ttlMillisecondsRemaining(of: item)
+    }
+
+    /// Notes in the response what the key has.
+    /// - Returns: whether the condition holds.
+    @inline(__always)
+    private mutating func begin(
+        _ item: UnsafePointer<Item>,
+        if condition: UnsafePointer<Kv__Condition>?,
+        withValue: Bool,
+        _ response: Response
+    ) throws(Refusal) -> Bool {
+        response.pointee.was_found = item.pointee.hasValue ? 1 : 0
+        if withValue { try returnValue(of: item, in: response) }
+        if item.pointee.meets(condition) { return true }
+        (response.pointee.condition_failed, response.pointee.version) = (1, item.pointee.version.rawValue)
+        return false
+    }
+}
+
+extension Int64 {
+    /// Nil = the bytes are not a sign and decimal digits, or the number does not fit.
+    fileprivate init?(digits: UnsafeRawBufferPointer) {
+        let isNegative = digits.first == UInt8(ascii: "-")
+        let first = isNegative || digits.first == UInt8(ascii: "+") ? 1 : 0
+        guard digits.count > first, digits.count <= Draft.maxDigits else { return nil }
+        self = 0
+        for index in first..<digits.count {
+            let digit = Int64(digits[index] &- UInt8(ascii: "0"))
+            let (tens, isTooLong) = multipliedReportingOverflow(by: 10)
+            let (sum, overflows) = tens.addingReportingOverflow(isNegative ? -digit : digit)
+            guard digit <= 9, !isTooLong, !overflows else { return nil }
+            self = sum
+        }
+    }
+
+    /// Writes the number at the end of `Draft.maxDigits` bytes.
+    fileprivate func digits(in memory: UnsafeMutablePointer<UInt8>) -> UnsafeRawBufferPointer {
+        var (rest, first) = (magnitude, Draft.maxDigits)
+        repeat {
+            first -= 1
+            memory[first] = UInt8(ascii: "0") + UInt8(rest % 10)
+            rest /= 10
+        } while rest > 0
+        if self < 0 {
+            first -= 1
+            memory[first] = UInt8(ascii: "-")
+        }
+        return UnsafeRawBufferPointer(start: memory + first, count: Draft.maxDigits - first)
+    }
+}
