@@ -63,8 +63,7 @@ struct Connection: ~Copyable {
     var partialAnswer: OutputBuffer?
     /// Its requests show that the peer is another node of the cluster.
     var isOfNode = false
-    /// The estimated size of the requests that wait for late answers.
-    var owedBytes = 0
+    var debts = Debts()
     /// The client sends no more, and waits for answers.
     var hasEnded = false
     /// It was told that the server is draining.
@@ -102,14 +101,13 @@ struct Connection: ~Copyable {
     /// through.
     var heldBytes: Int {
         let inputBytes = input.capacity > ServerConfiguration.freeInputBytes ? input.capacity : 0
-        let owed = owedBytes > ServerConfiguration.freeOwedBytes ? owedBytes : 0
         let sessionBytes = session.map { $0.heldBytes + (isAnonymous ? anonymousBytes : 0) } ?? 0
-        return inputBytes + sessionBytes + owed + output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
+        return inputBytes + sessionBytes + output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
     }
 
     /// Reading is paused until late answers have come. A single large request does not pause it.
     var isPaused: Bool {
-        hasEnded || owedBytes >= ServerConfiguration.owedLimitBytes && protocolState.owedCount > 1
+        hasEnded || debts.bytes >= ServerConfiguration.owedLimitBytes && debts.count > 1
     }
 
     /// Whole frames wait until the output has drained.

@@ -99,7 +99,7 @@ extension ServerLoop {
                 if output.count == 0 {
                     connection.pointee.protocolState.owedCount += 1
                     owe(connection, answers: 1, to: crossConnectionBatch[index].bytes, lateBytes: lateBytes, handler)
-                    return finishOwing(connection)
+                    return finish(connection)
                 }
                 finish(connection)
             }

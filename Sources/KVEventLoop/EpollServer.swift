@@ -59,15 +59,19 @@ package final class EpollServer: Sendable {
         usage.limit = configuration.connectionLimit
         usage.reserved = configuration.reservedLimit
         usage.bytes = gauges.heldBytes.load(ordering: .relaxed)
-        usage.limitBytes = configuration.memoryBudgetBytes
+        usage.limitBytes = gauges.budgetBytes.load(ordering: .relaxed)
         usage.endedForMemory = gauges.endedForMemory.load(ordering: .relaxed)
         usage.turnedAway = gauges.turnedAway.load(ordering: .relaxed)
         return usage
     }
 
+    /// Replaces `ServerConfiguration.memoryBudgetBytes`.
+    package func limitMemory(to bytes: Int) { gauges.budgetBytes.store(bytes, ordering: .relaxed) }
+
     /// Binds the configured addresses, and serves from then on. To be called once.
     /// - Returns: where the listeners are, in their order.
     package func start() throws(ServerError) -> [BoundAddress] {
+        limitMemory(to: configuration.memoryBudgetBytes)
         var listeners: [Listener] = []
         do throws(ServerError) {
             for listener in configuration.listeners { listeners.append(try Listener(listener)) }

@@ -11,8 +11,8 @@ package struct ServerConfiguration: Sendable {
     /// A connection's turn ends when its responses reach this size. That bounds the wait of other connections. A client
     /// that never reads costs this much memory, plus one response.
     package var outputLimitBytes = 256 << 10
-    /// The memory limit of all connections together. It covers incomplete requests above `freeInputBytes`, requests
-    /// that wait for late answers, and unread answers. Above the limit, the connection that holds most is closed.
+    /// The memory limit of all connections together, until `EpollServer.limitMemory`. It covers incomplete requests
+    /// above `freeInputBytes`, and unread answers. Above the limit, the connection that holds most is closed.
     package var memoryBudgetBytes = Self.defaultMemoryBudgetBytes
     /// A connection that sends a request or reads an answer more slowly is closed, after `frameTimeoutMilliseconds` or
     /// `sendTimeoutMilliseconds`.
@@ -42,9 +42,7 @@ package struct ServerConfiguration: Sendable {
 
     /// What a connection may hold of an incomplete frame even when others have used up the budget.
     static let freeInputBytes = 4096
-    /// Limits for a connection's requests that wait for late answers. Below the first, they do not count against the
-    /// budget. Above the second, reading pauses. So a client can still read while its writes wait for a replica.
-    static let freeOwedBytes = 256 << 10
+    /// Reading pauses while a connection's requests that wait for late answers take so much.
     static let owedLimitBytes = 16 << 20
 
     var connectionLimit: Int { maxConnections ?? OpenFileLimit.maxConnections }

@@ -10,6 +10,8 @@ final class ServerGauges: Sendable {
     /// How many connections are anonymous.
     let anonymousCount = Atomic<Int>(0)
     let heldBytes = Atomic<Int>(0)
+    /// The limit of `heldBytes`.
+    let budgetBytes = Atomic<Int>(0)
     /// A loop that is asked to free memory closes a connection only if its weight is at least this.
     let leastWeight = Atomic<Int>(0)
     /// Connections that ended for the memory that they held, and those for which there was no room, since the server's

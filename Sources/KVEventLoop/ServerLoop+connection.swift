@@ -140,12 +140,12 @@ extension ServerLoop {
         connection.pointee.bytesNeeded = progress.bytesNeeded
         connection.pointee.awaitsTurn = progress.awaitsTurn
         if progress.closes { connection.pointee.phase = .closing }
-        finishOwing(connection)
+        finish(connection)
     }
 
     /// Sends its answers.
     mutating func finish(_ connection: Connection.Pointer) {
-        guard sendOutput(connection), !connection.pointee.isAtRest else { return }
+        guard sendOutput(connection), !connection.pointee.isAtRest || connection.pointee.isPaused else { return }
         guard chargeMemory(of: connection) else { return endForMemory(connection) }
         settle(connection)
     }

@@ -35,9 +35,6 @@ extension ServerLoop {
         }
     }
 
-    /// The memory of a request that waits for a late answer, in addition to its bytes.
-    private static let owedRequestBytes = 512
-
     /// Requests were taken whose answers come later.
     /// - Parameter lateBytes: of the records that the requests hold.
     func owe(
@@ -47,31 +44,21 @@ extension ServerLoop {
         lateBytes: Int,
         _ handler: some RequestHandler
     ) {
+        guard requests.count >= FrameHeader.byteCount else { return }
+        let method = Method(rawValue: FrameHeader(reading: requests.baseAddress!).code)
         // Other answers wait for a node's Stores, so their connection is always read. It carries nothing else.
-        let isStore =
-            requests.count >= FrameHeader.byteCount
-            && FrameHeader(reading: requests.baseAddress!).code == Method.store.rawValue
-        if isStore && handler.isMember(connection: connection.pointee.protocolState.number) { return }
-        owe(connection, answers: answers, bytes: requests.count + lateBytes)
+        if method == .store && handler.isMember(connection: connection.pointee.protocolState.number) { return }
+        owe(connection, answers: answers, bytes: requests.count + lateBytes, beginningWith: method)
     }
 
+    /// Watches and locks may wait for long, and must not pause their connection.
     /// - Parameter bytes: of the requests, and of the records that they hold.
-    func owe(_ connection: Connection.Pointer, answers: Int, bytes: Int) {
-        connection.pointee.owedBytes += bytes + answers * Self.owedRequestBytes
-    }
-
-    /// `finish` for a connection whose pending answers may count against the budget.
-    mutating func finishOwing(_ connection: Connection.Pointer) {
-        guard connection.pointee.owedBytes > ServerConfiguration.freeOwedBytes else { return finish(connection) }
-        guard sendOutput(connection) else { return }
-        guard chargeMemory(of: connection) else { return endForMemory(connection) }
-        settle(connection)
+    func owe(_ connection: Connection.Pointer, answers: Int, bytes: Int, beginningWith method: Method? = nil) {
+        if method != .watch, method != .lock { connection.pointee.debts.add(count: answers, bytes: bytes) }
     }
 
     private func settleDebt(of connection: Connection.Pointer, answers: Int) {
-        let owed = connection.pointee.protocolState.owedCount
-        connection.pointee.protocolState.owedCount = max(0, owed - answers)
-        // Which of the requests were the large ones is not known.
-        connection.pointee.owedBytes = owed > answers ? connection.pointee.owedBytes / owed * (owed - answers) : 0
+        connection.pointee.protocolState.owedCount = max(0, connection.pointee.protocolState.owedCount - answers)
+        connection.pointee.debts.settle(count: answers)
     }
 }

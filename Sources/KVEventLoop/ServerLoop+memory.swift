@@ -2,8 +2,8 @@ internal import KVCore
 internal import KVWire
 internal import Synchronization
 
-/// Limits the memory that connections hold between two passes: incomplete requests, requests that wait for other
-/// replicas, and unread answers. Above `memoryBudgetBytes`, the connection with the greatest `weight` is closed.
+/// Limits the memory that connections hold between two passes: incomplete requests and unread answers. Above
+/// their budget, the connection with the greatest `weight` is closed.
 extension ServerLoop {
     /// Charges a connection's current memory to the budget.
     /// - Returns: false if this connection must be closed.
@@ -14,7 +14,7 @@ extension ServerLoop {
         connection.pointee.chargedBytes = held
         let total = gauges.heldBytes.add(change, ordering: .relaxed).newValue
         if held == 0 { connection.pointee.isSpared = false }
-        return change < 0 || total <= configuration.memoryBudgetBytes || makeRoom(for: connection)
+        return change < 0 || total <= gauges.budgetBytes.load(ordering: .relaxed) || makeRoom(for: connection)
     }
 
     /// Ends the connections that hold most until the others fit.
@@ -42,7 +42,7 @@ extension ServerLoop {
     }
 
     private var isOverBudget: Bool {
-        gauges.heldBytes.load(ordering: .relaxed) > configuration.memoryBudgetBytes
+        gauges.heldBytes.load(ordering: .relaxed) > gauges.budgetBytes.load(ordering: .relaxed)
     }
 
     private func heaviest(beside connection: Connection.Pointer?) -> Connection.Pointer? {
@@ -67,7 +67,7 @@ extension ServerLoop {
         gauges.endedForMemory.add(1, ordering: .relaxed)
         let held = connection.pointee.chargedBytes
         if connection.pointee.output.isEmpty {
-            let limit = configuration.memoryBudgetBytes
+            let limit = gauges.budgetBytes.load(ordering: .relaxed)
             let message =
                 "connection memory exhausted: this one holds \(held) bytes (limit \(limit) for all); "
                 + "raise --max-connection-memory"
@@ -82,7 +82,7 @@ extension ServerLoop {
         connection.pointee.input.clear()
         connection.pointee.longAnswer = nil
         connection.pointee.partialAnswer = nil
-        connection.pointee.owedBytes = 0
+        connection.pointee.debts = Debts()
         turns.remove(connection)
         let session = connection.pointee.session
         dropSession(of: connection)

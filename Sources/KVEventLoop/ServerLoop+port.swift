@@ -55,7 +55,7 @@ extension ServerLoop {
                     if answers > 0 {
                         let bytes = batch[..<taken].reduce(handler.lateBytes) { $0 + $1.payload.count }
                         connection.pointee.protocolState.owedCount += answers
-                        owe(connection, answers: answers, bytes: bytes)
+                        owe(connection, answers: answers, bytes: bytes, beginningWith: first.method)
                     }
                 } else if first.method.isShort {
                     Overload.refuse(first.requestID, to: output)

@@ -24,7 +24,7 @@ extension ServerLoop {
         if connection.pointee.output.isEmpty && connection.pointee.hasWaitingFrames && !connection.pointee.isPaused {
             handleWaiting(connection, handler: handler)
         } else {
-            finishOwing(connection)
+            finish(connection)
         }
     }
 

@@ -198,8 +198,8 @@ struct ServerRequestTests {
         let request = Self.delete(1, bytes: bytes)
         let count = (64 << 20) / (request.count + 512)
         let sent = try client.sendWhileItIsTaken((0..<count).flatMap { _ in request })
-        #expect(server.heldBytes >= 16 << 20 && server.heldBytes < 20 << 20)
-        #expect(server.counters.deletes.withLock(\.count) < count / 2)
+        let takenBytes = server.counters.deletes.withLock(\.count) * max(512, request.count)
+        #expect(takenBytes >= 16 << 20 && takenBytes < 20 << 20)
         try server.expectItServes()
         var answered = 0
         while answered < (sent + request.count - 1) / request.count {
@@ -219,7 +219,7 @@ struct ServerRequestTests {
         server.counters.bytesOfDelete.store(1 << 20, ordering: .relaxed)
         let client = try server.client()
         try client.send((0..<100).flatMap { Self.delete($0) })
-        try eventually("it holds all that it may") { server.heldBytes >= 16 << 20 }
+        try eventually("it holds all that it may") { server.counters.deletes.withLock(\.count) >= 16 }
         try server.expectItServes()
         #expect(server.counters.deletes.withLock(\.count) <= 17)
         var answered = 0
