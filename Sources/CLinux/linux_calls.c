@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "linux_calls.h"
 
+#include <malloc.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdint.h>
@@ -52,3 +53,5 @@ void linux_populate(void *address, size_t bytes) {
     madvise(address, bytes, MADV_POPULATE_WRITE);
 #endif
 }
+
+void linux_trim_heap(void) { malloc_trim(0); }

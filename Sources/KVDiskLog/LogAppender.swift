@@ -109,7 +109,7 @@ final class LogSignals: Sendable {
     let mode = Atomic(Mode.complete)
     /// In frames that are full or being written.
     let bufferedBytes = Atomic(0)
-    let maxBufferedBytes: Int
+    let limit: Atomic<Int>
     /// The usual size of a frame.
     let frameBytes: Int
     /// How many written frames an appender keeps for its next records.
@@ -118,7 +118,7 @@ final class LogSignals: Sendable {
 
     init(maxBufferedBytes: Int, frameBytes: Int, maxSpareFrames: Int = 4, ablations: LogAblations = []) {
         self.maxSpareFrames = maxSpareFrames
-        self.maxBufferedBytes = maxBufferedBytes
+        limit = Atomic(maxBufferedBytes)
         self.frameBytes = frameBytes
         self.ablations = ablations
     }
@@ -128,6 +128,8 @@ final class LogSignals: Sendable {
 
     @inline(always)
     var isInterrupted: Bool { mode.load(ordering: .acquiring).rawValue == Mode.interrupted.rawValue }
+
+    var maxBufferedBytes: Int { limit.load(ordering: .relaxed) }
 
     var hasGap: Bool { mode.load(ordering: .acquiring) != .complete }
 

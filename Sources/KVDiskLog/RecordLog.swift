@@ -32,6 +32,13 @@ package final class RecordLog: Sendable {
     /// A sixteenth of the buffer waits for the disk.
     package var isBusy: Bool { signals.bufferedBytes.load(ordering: .relaxed) > signals.maxBufferedBytes / 16 }
 
+    /// `Backlog.bytes`.
+    package var bufferedBytes: Int { signals.bufferedBytes.load(ordering: .relaxed) }
+
+    /// Lets less wait for the disk than `Configuration.maxBufferedBytes`, from now on.
+    package func limitBuffer(to bytes: Int) { signals.limit.store(min(maxBufferedBytes, bytes), ordering: .relaxed) }
+
+    private let maxBufferedBytes: Int
     private let segmentBytes: Int
     private let signals: LogSignals
     private let notes: LogNotes
@@ -46,6 +53,7 @@ package final class RecordLog: Sendable {
     init(writer: consuming LogWriter, notes: LogNotes, now: UInt64) {
         segmentBytes = writer.catalog.segmentBytes
         signals = writer.signals
+        maxBufferedBytes = signals.maxBufferedBytes
         self.notes = notes
         lastState = Mutex(writer.state)
         flushedAt = Atomic(now)

@@ -25,8 +25,7 @@ final class Forwarder: Sendable {
     private let directory: ShardDirectory
     private let environment: any NodeEnvironment
     private let times: ReplicationTimes
-    private let limitBytes: Int
-    private let bytes = Atomic(0)
+    private let budget: MemoryBudget
     /// For the writes that come without an id (S5).
     private let client: UInt64
     private let series = Mutex<[Int: CallSeries]>([:])
@@ -42,25 +41,25 @@ final class Forwarder: Sendable {
         environment: any NodeEnvironment,
         times: ReplicationTimes,
         client: UInt64,
-        limitBytes: Int
+        budget: MemoryBudget
     ) {
         self.directory = directory
         self.environment = environment
         self.times = times
         self.client = client
-        self.limitBytes = limitBytes
+        self.budget = budget
     }
 
     /// Whether another request may wait here. Large requests block only other large requests.
     func hasRoom(for added: Int) -> Bool {
-        bytes.load(ordering: .relaxed) < (added > Self.requestBytes ? limitBytes : 2 * limitBytes)
+        budget.forwarded.load(ordering: .relaxed) < budget.maxForwardedBytes * (added > Self.requestBytes ? 1 : 2)
     }
 
     // MARK: Reads
 
     /// - Parameter request: one that its recipient does not forward again.
     func read(_ request: some RequestMessage, for caller: Caller) {
-        bytes.add(caller.bytes + Self.requestBytes, ordering: .relaxed)
+        budget.forwarded.add(caller.bytes + Self.requestBytes, ordering: .relaxed)
         attemptRead(request, caller, lastError: nil)
     }
 
@@ -91,7 +90,7 @@ final class Forwarder: Sendable {
 
     /// - Parameter repeated: the id under which this node has executed the write as its primary; nil = it has not.
     func write<Request: MutationRequest>(_ request: Request, repeating repeated: CallID? = nil, for caller: Caller) {
-        bytes.add(caller.bytes + Self.requestBytes, ordering: .relaxed)
+        budget.forwarded.add(caller.bytes + Self.requestBytes, ordering: .relaxed)
         var write = ForwardedWrite(request: request, isNamedHere: request.call.isNone, isInDoubt: repeated != nil)
         write.request.view = View.Number.unknown
         if write.isNamedHere { write.request.call = repeated ?? beginCall(of: caller.shard) }
@@ -204,12 +203,12 @@ final class Forwarder: Sendable {
     }
 
     private func end(_ caller: Caller, _ response: some Message) {
-        bytes.subtract(caller.bytes + Self.requestBytes, ordering: .relaxed)
+        budget.forwarded.subtract(caller.bytes + Self.requestBytes, ordering: .relaxed)
         caller.address.send(response)
     }
 
     private func end(_ caller: Caller, _ error: RPCError) {
-        bytes.subtract(caller.bytes + Self.requestBytes, ordering: .relaxed)
+        budget.forwarded.subtract(caller.bytes + Self.requestBytes, ordering: .relaxed)
         caller.address.send(error)
     }
 }

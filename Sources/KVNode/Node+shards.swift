@@ -57,7 +57,7 @@ extension Node {
             if let store = stream.store, let state = stream.copyState {
                 old = KeptCopy(store: store, position: state.position, newest: state.newest, mark: stream.markAtEnd)
             }
-            stream.countCallBytes(isEnding: true)
+            stream.countBytes(isEnding: true)
             stream = ShardStream(
                 shard: shard,
                 settings: table.settings,

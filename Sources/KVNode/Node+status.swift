@@ -48,6 +48,7 @@ extension Node {
         )
         status.connections = statusInputs.connections
         status.settings = settings.report
+        (status.memoryParts, status.memoryBudgetBytes) = (budget.parts, budget.totalBytes)
         return status
     }
 
@@ -56,6 +57,9 @@ extension Node {
         let inputs = info.statusInputs.withLock { $0 }
         var problems = inputs.problems.sorted { $0.key < $1.key }.flatMap(\.value)
         problems += [diskProblem, memoryProblem, servingProblem].compactMap(\.self) + asideProblems
+        if budget.hasLastingRefusals, let largest = budget.parts.dropFirst(2).max(by: { $0.bytes < $1.bytes }) {
+            problems.append(.overloaded(at: name, largestPart: largest.name))
+        }
         if !inputs.mapError.isEmpty { problems.append(.mapRefused(at: name, inputs.mapError)) }
         return (problems + membershipProblems).merged
     }
@@ -74,7 +78,13 @@ extension Node {
     }
 
     /// What the node's connections hold, for its status.
-    package func setConnections(_ usage: ConnectionUsage) { info.statusInputs.withLock { $0.connections = usage } }
+    package func setConnections(_ usage: ConnectionUsage) {
+        info.statusInputs.withLock { $0.connections = usage }
+        budget.connections.store(usage.bytes + usage.count * Self.idleConnectionBytes, ordering: .relaxed)
+    }
+
+    /// About what a connection with TLS takes between two requests.
+    private static var idleConnectionBytes: Int { 16 << 10 }
 
     /// What this node does with a shard.
     package func state(of shard: Int) -> ShardState { membership { $0.state(of: shard) } }

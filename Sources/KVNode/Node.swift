@@ -18,6 +18,7 @@ package final class Node: Sendable {
     package let cluster: ClusterIdentity
     package let settings: NodeSettings
     package let pool: MemoryPool
+    package let budget: MemoryBudget
     /// The number of buckets in each store's digests.
     let bucketCount: Int
     let times: ReplicationTimes
@@ -86,6 +87,7 @@ package final class Node: Sendable {
         self.cluster = cluster
         self.settings = NodeSettings(settings)
         self.pool = pool
+        budget = MemoryBudget(pool: pool)
         self.bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
         self.times = times
         self.ablations = ablations
@@ -109,13 +111,14 @@ package final class Node: Sendable {
             environment: environment,
             times: times,
             client: Self.randomNumber(1, of: process) | 1 << 63,
-            limitBytes: pool.limitBytes == 0 ? 256 << 20 : max(1 << 20, pool.limitBytes / 8)
+            budget: budget
         )
         kept = KeptCopies(found?.copies ?? [:])
         copies = Copies(copyOptions)
         readSection = Mutex(reclamation.makeReadSection())
         let streams = StreamSettings(
             pool: pool,
+            budget: budget,
             log: self.log,
             ablations: ablations,
             seed: Self.randomNumber(0, of: process),

@@ -158,7 +158,8 @@ extension NodeHandler {
             $0.generation == generation && (version <= $0.commit || !$0.keeps(.holdPage))
         }
         if mayLeave { return }
-        guard held.pointee.bytes(of: shard, .commit) < table.settings.shareBytes else {
+        guard node.budget.admits(shardBytes: held.pointee.bytes(of: shard, .commit) + output.count - start) else {
+            node.budget.noteRefusal()
             output.truncate(to: start)
             return frames.error(frame.requestID, Overload.error, to: output)
         }

@@ -41,13 +41,14 @@ extension NodeHandler {
     /// It runs under the shard's lock, because it moves records, and a write borrows them.
     private func sweep(_ shard: Int, lag: UInt64, budget: Int, now: MonotonicTime) -> SweepResult? {
         withStream(shard) { stream in
+            let isCrowded = node.budget.hasCrowdedTombstones
             let mayExpire = stream.role.isPrimary && stream.hasRoom
             var (keys, bytes) = ([[UInt8]](), 0)
             let result = stream.store?.sweep(
                 now: now.milliseconds,
-                tombstoneRetentionMilliseconds: Sweeper.tombstoneRetentionMilliseconds,
+                tombstoneRetentionMilliseconds: isCrowded ? 0 : Sweeper.tombstoneRetentionMilliseconds,
                 removable: stream.removableTombstones,
-                maxExpiryLagMilliseconds: lag,
+                maxExpiryLagMilliseconds: isCrowded ? 0 : lag,
                 budget: budget
             ) { key in
                 guard mayExpire, bytes < Self.maxExpiredBytes else { return false }

@@ -79,7 +79,7 @@ struct ShardTable: @unchecked Sendable {
         slot.pointee.lock._unsafeLock()
         defer { slot.pointee.lock._unsafeUnlock() }
         let result = body(&slot.pointee.stream)
-        slot.pointee.stream.countCallBytes()
+        slot.pointee.stream.countBytes()
         return (result, slot.pointee.stream.loops.takeDue())
     }
 }

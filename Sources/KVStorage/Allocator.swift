@@ -18,6 +18,8 @@ struct AllocatorState: ~Copyable {
     let keyHash: KeyHash
     let allocatedBytes = Atomic<Int>(0)
     let limitBytes: Atomic<Int>
+    /// About what the tombstones of all tables take of `allocatedBytes`.
+    let tombstoneBytes = Atomic<Int>(0)
     let isCompacting = Atomic<Bool>(false)
     var smallSlabs = SlabSource(slabBytes: SlabSource.smallSlabBytes)
     var largeSlabs = SlabSource(slabBytes: SlabSource.largeSlabBytes)

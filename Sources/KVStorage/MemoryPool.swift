@@ -23,6 +23,9 @@ public final class MemoryPool: Sendable {
     /// What the pool holds of the system's memory, in bytes: whole slabs and pages, used or not.
     package var allocatedBytes: Int { allocator.allocatedBytes }
 
+    /// About how much of that the tombstones take.
+    package var tombstoneBytes: Int { allocator.state.pointee.tombstoneBytes.load(ordering: .relaxed) }
+
     /// The most that the pool takes from the system, in bytes; 0 = no limit. Lowering it below `allocatedBytes` frees
     /// nothing: it refuses new values until enough is deleted.
     package var limitBytes: Int {

@@ -72,6 +72,8 @@ struct SegmentSweep {
             || SlotTime.isLongPast(header.earliestBirth, now: dropBefore)
         guard position.looksAtAll || isDue(header) else { return false }
         segment.header.pointee.forgetTimes()
+        // A sweep that may drop no tombstone does not look at their births, so it must not forget them.
+        if dropBefore == 0 { segment.header.pointee.note(birth: header.earliestBirth) }
         return true
     }
 

@@ -1,5 +1,6 @@
 import Glibc
 package import KVCore
+import Synchronization
 
 extension Stripe {
     /// Puts a record in place unless a greater one is there. The greatest version wins, and at one version deleted is
@@ -150,6 +151,8 @@ extension Stripe {
             state.pointee.liveBytes += amount * (header.keyCount + Int(header.valueCount))
         } else {
             state.pointee.tombstoneCount += Int32(truncatingIfNeeded: amount)
+            let bytes = StoredRecordHeader.bytes + header.keyCount + 2 * MemoryLayout<Slot>.size
+            allocator.state.pointee.tombstoneBytes.add(amount * bytes, ordering: .relaxed)
         }
     }
 

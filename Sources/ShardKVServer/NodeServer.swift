@@ -37,7 +37,7 @@ package final class NodeServer: Sendable {
         /// The loops' threads and limits. The listeners follow from the shard map and from `security`, and the sizes
         /// from `memory` and the cluster's settings.
         package var loops = ServerConfiguration(listeners: [])
-        package var memory = MemoryBudget()
+        package var memory = MemoryLimits()
         /// The options that count for a new cluster.
         package var settings = SettingsChange()
         /// Nothing of the cluster outlives this process, so each start decides the settings again.
@@ -197,6 +197,10 @@ package final class NodeServer: Sendable {
         )
         self.node = node
         node.setMapError(mapError)
+        node.budget.divide(
+            recordBytes: recordBytes,
+            reserveBytes: configuration.memory.reserveBytes(under: settings.atStart)
+        )
         server = Self.makeServer(configuration, at: listen, logger, node, environment.dialer)
         server.setServing(false)
         try Self.listen(server, configuration, membership, logger)
@@ -242,7 +246,9 @@ package final class NodeServer: Sendable {
         let address = ListenAddress(host: address.host, port: UInt16(address.port))
         var serverConfiguration = configuration.loops
         serverConfiguration.requestLimit = node.settings.requestLimit
-        serverConfiguration.memoryBudgetBytes = configuration.memory.connectionBytes(under: node.settings.value)
+        serverConfiguration.memoryBudgetBytes = configuration.memory.connectionBytes(
+            workingBytes: node.budget.workingBytes
+        )
         serverConfiguration.listeners = configuration.security.listeners(at: address)
         if let address = configuration.grpcListen {
             var listener = configuration.security.bestListener(at: address)
@@ -317,8 +323,9 @@ package final class NodeServer: Sendable {
         let manager = ServiceManager()
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
+                let memory = MemoryFollower(self.configuration.memory)
                 await self.repeatEvery(Self.tickMilliseconds) {
-                    self.node.setConnections(self.server.usage)
+                    memory.follow(self.node, self.server)
                     self.node.tick()
                 }
             }

@@ -32,6 +32,9 @@ void linux_set_time_slice(unsigned microseconds);
 // Gives whole pages their memory in one call, which costs less than a fault for each. Kernels before 5.14 ignore it.
 void linux_populate(void *address, size_t bytes);
 
+/// Gives the free pages of the heap back to the system.
+void linux_trim_heap(void);
+
 // Starts loading the cache line of an address that is read soon. Any address is allowed.
 static inline void linux_prefetch(const void *address) { __builtin_prefetch(address, 0, 3); }
 

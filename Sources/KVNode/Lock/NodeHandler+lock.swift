@@ -14,7 +14,10 @@ extension NodeHandler {
             guard case .lockIsHeld? = refusal else { return refusal }
         }
         let lock = LockRequest(request.pointee)
-        guard lock.waitMilliseconds == 0 || table.settings.interests.hasRoomForWaiter else { return .tooManyWaiters }
+        guard
+            lock.waitMilliseconds == 0
+                || waitingRoom.hasRoom(for: exchange.request.pointee.connection, now: exchange.now)
+        else { return .tooManyWaiters }
         _ = LockWaiter(lock, exchange.request.pointee, of: target.shard, in: waitingRoom, now: exchange.now)
         return nil
     }

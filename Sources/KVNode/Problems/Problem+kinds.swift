@@ -32,6 +32,7 @@ extension Problem {
         case diskFails = "disk_fails"
         case diskBehind = "disk_behind"
         case memoryFull = "memory_full"
+        case overloaded
         case oneCopyLeft = "one_copy_left"
         case mapRefused = "map_refused"
         case fileRefused = "file_refused"
@@ -450,6 +451,17 @@ extension Problem {
             "the memory of \(node) is \(percent) % full, \(isFull ? "so" : "and at 100 %") it refuses Sets",
             remedy: "raise --max-memory, or add a node: in a planned cluster just start it, and otherwise run "
                 + "shardkv shardmap add NEW --address HOST:PORT"
+        )
+    }
+
+    /// - Parameter largestPart: of its working memory.
+    static func overloaded(at node: String, largestPart: String) -> Problem {
+        Problem(
+            .overloaded,
+            .critical,
+            nodes: [node],
+            "\(node) keeps refusing requests for want of working memory, most of which is taken by \(largestPart)",
+            remedy: "look for a slow replica or disk, send less at a time, or raise --max-memory"
         )
     }
 

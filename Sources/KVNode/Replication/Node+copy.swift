@@ -113,7 +113,7 @@ struct ShardCopier: Sendable {
                 guard stream.generation == generation else { return false }
                 defer { stream.releaseWitnessed() }
                 return page.calls.withUnsafeBytes {
-                    stream.calls.merge($0, in: stream.store) { node.table.settings.hasRoomForCalls }
+                    stream.calls.merge($0, in: stream.store) { node.budget.admitsLargeResult }
                 }
             }
             guard isMerged else { throw .replicaEnded }

@@ -2,6 +2,7 @@ import KVMembership
 package import KVRegistry
 package import KVSharding
 import KVCore
+import KVDiskLog
 import KVStorage
 import KVWire
 import Synchronization
@@ -29,6 +30,11 @@ extension Node {
         step(.tick)
         tickStreams()
         if !hasRoom { reportFullMemory() }
+        budget.tick(now: environment.now)
+        if let log {
+            budget.log.store(log.records.bufferedBytes, ordering: .relaxed)
+            log.records.limitBuffer(to: 2 * budget.maxUnflushedBytes)
+        }
         planIfDue()
         watchDisk()
         log?.noteClocks(now: environment.now, wall: environment.wall)

@@ -51,7 +51,11 @@ extension NodeHandler {
         {
             error.message = request.explainShards(routing)
         }
-        if case .memoryFull = refusal { node.reportFullMemory() }
+        switch refusal {
+        case .memoryFull: node.reportFullMemory()
+        case .overloaded, .tooManyWaiters: node.budget.noteRefusal()
+        default: break
+        }
         meter.fail(exchange.request.pointee.method, error.code)
         frames.error(exchange.id, error, to: exchange.output)
     }

@@ -1,4 +1,5 @@
 package import KVCore
+import KVDiskLog
 import KVWire
 
 /// Holds answers. At the end of each pass of the event loop, releases the committed ones and sends the streams.
@@ -63,6 +64,7 @@ extension NodeHandler {
         }
         dueShards.removeAll(keepingCapacity: true)
         commitQuestions?.send()
+        if let log = node.log, log.records.isBusy { log.flushSoon() }
         var dueAt = min(sender?.send(now: now) ?? .max, held.pointee.count > 0 ? deadlineCheckAt : .max)
         if let room { dueAt = min(dueAt, room.dueAt) }
         if !dueShards.isEmpty { return 0 }

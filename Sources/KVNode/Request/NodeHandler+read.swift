@@ -72,9 +72,6 @@ extension NodeHandler {
         _ exchange: Exchange
     ) -> Reading {
         guard let stripe = stream.store?.stripe(place.hash) else { return .refused(.notHosted(shard: stream.shard)) }
-        guard held.pointee.bytes(of: stream.shard, .commit) < stream.settings.shareBytes else {
-            return .refused(.overloaded)
-        }
         let (key, now) = (get.pointee.key.view, exchange.now)
         let hasLease = table.hasLease(stream.shard, now: now)
         let isExpired = stream.value(of: key, place, now: now).isExpired && stream.keeps(.primaryExpires)
@@ -92,9 +89,12 @@ extension NodeHandler {
         guard stream.role.isPrimary || hasLease && !isExpired && !isWitnessed else {
             return .forPrimary(valueBytes: record?.value.count ?? 0)
         }
-        respond(to: get, with: record, exchange)
         needed = max(needed, record?.version ?? .none)
-        guard needed > stream.commit, stream.keeps(.holdRead) else { return .answered(nil, generation: 0) }
+        let mustWait = needed > stream.commit && stream.keeps(.holdRead)
+        let heldBytes = held.pointee.bytes(of: stream.shard, .commit) + (record?.value.count ?? 0)
+        guard !mustWait || node.budget.admits(shardBytes: heldBytes) else { return .refused(.overloaded) }
+        respond(to: get, with: record, exchange)
+        guard mustWait else { return .answered(nil, generation: 0) }
         stream.loops.waiting |= loopBit
         return .answered(needed, generation: stream.generation)
     }

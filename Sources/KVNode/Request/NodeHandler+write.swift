@@ -21,7 +21,8 @@ extension NodeHandler {
         let execution = withStream(shard) { stream -> ShardStream.Execution in
             let isRaised = !write.isDurable && stream.raises(options.durability)
             if isRaised { (write.isDurable, need) = (true, .disks) }
-            guard held.pointee.bytes(of: shard, need) < stream.settings.shareBytes else { return .refused(.overloaded) }
+            write.heldBytes =
+                held.pointee.bytes(of: shard, need) + (write.isNamedHere ? exchange.request.pointee.payload.count : 0)
             if write.isNamedHere {
                 let began = max(stream.settings.wall(at: context.now).milliseconds, stream.calls.floor &+ 1)
                 write.call = held.pointee.nameCall(of: shard, need, began: began)
@@ -106,6 +107,12 @@ extension NodeHandler {
         if log.records.state != .healthy || node.isDiskStalled(log) {
             // R17: the write fails on this disk, the replica leaves, and the next primary answers.
             if stream.publication?.mayLeave != true { return .diskFails }
+        }
+        // Clients slow down to the disks' pace. Otherwise the log would drop records.
+        if case let unflushed = log.records.bufferedBytes, unflushed > 1 << 20,
+            unflushed > node.budget.maxUnflushedBytes
+        {
+            return .overloaded
         }
         return stream.publication?.withFailingDisk.isEmpty ?? true ? nil : .noDisk(shard: stream.shard)
     }

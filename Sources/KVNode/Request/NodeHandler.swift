@@ -68,7 +68,13 @@ package final class NodeHandler: RequestHandler {
         loopBit = LoopSignals.bit(ofLoop: index)
         meter = node.info.makeMeter { [environment = node.environment] in environment.stopwatch }
         readSection = node.reclamation.makeReadSection()
-        held.initialize(to: HeldAnswers(shardCount: node.shardCount, client: node.randomNumber(UInt64(index) + 2)))
+        held.initialize(
+            to: HeldAnswers(
+                shardCount: node.shardCount,
+                client: node.randomNumber(UInt64(index) + 2),
+                budget: node.budget
+            )
+        )
         commitQuestions = CommitQuestions(self)
         if index == 0 { sender = StreamSender(self) }
     }

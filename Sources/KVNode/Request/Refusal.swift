@@ -113,7 +113,7 @@ enum Refusal: Error {
         case .tooManyWaiters:
             RPCError(
                 .resourceExhausted,
-                "watchers and lock waiters have taken their \(node.table.settings.interests.limitBytes / 2) bytes at "
+                "watchers and lock waiters have taken their share of the memory at "
                     + "\(node.name): wait for fewer keys, or spread the callers over more nodes",
                 reason: .overloaded,
                 retryAfterMilliseconds: 1000

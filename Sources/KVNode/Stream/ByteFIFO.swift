@@ -4,7 +4,7 @@ import Glibc
 /// were ever added, so it stays valid while the memory moves.
 struct ByteFIFO: ~Copyable {
     private var memory: UnsafeMutableRawPointer?
-    private var capacity = 0
+    private(set) var capacity = 0
     /// Where the first byte is in `memory`.
     private var offset = 0
     private(set) var count = 0
@@ -16,7 +16,7 @@ struct ByteFIFO: ~Copyable {
     var end: Int { start + count }
     var isEmpty: Bool { count == 0 }
 
-    /// The pointer holds until the next `append` or `trim`.
+    /// The pointer holds until the queue changes.
     func address(of position: Int) -> UnsafeMutableRawPointer {
         precondition(position >= start && position < end, "a position of the queue")
         return memory.unsafelyUnwrapped + offset + (position - start)
@@ -35,6 +35,7 @@ struct ByteFIFO: ~Copyable {
         count -= removed
         start += removed
         offset = count == 0 ? 0 : offset + removed
+        if capacity > MemoryBudget.leastShardBytes { trim() }
     }
 
     /// Takes back the end of what was just added.
@@ -54,9 +55,9 @@ struct ByteFIFO: ~Copyable {
     private mutating func makeRoom(for added: Int) {
         if let memory, offset > 0 { memmove(memory, memory + offset, count) }
         offset = 0
-        // With as much room as content, each byte moves once on average.
-        guard 2 * count + added > capacity else { return }
-        capacity = max(1024, 3 * count + added)
+        // With half as much room as content, each byte moves twice on average.
+        guard count + count / 2 + added > capacity else { return }
+        capacity = max(1024, 2 * count + added)
         guard let larger = realloc(memory, capacity) else { fatalError("out of memory for \(capacity) bytes") }
         memory = larger
     }

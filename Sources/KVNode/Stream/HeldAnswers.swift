@@ -1,5 +1,6 @@
 import KVCore
 import KVWire
+import Synchronization
 
 /// The answers of one event loop that wait until what they depend on is committed (S4). They are encoded already.
 struct HeldAnswers: ~Copyable {
@@ -52,11 +53,13 @@ struct HeldAnswers: ~Copyable {
     private let queues: UnsafeMutablePointer<Queue>
     private let shardCount: Int
     private let client: UInt64
+    private let budget: MemoryBudget
 
     private static var needCount: Int { 3 }
 
     /// - Parameter client: a random number for the calls that this loop names. It uses the next three.
-    init(shardCount: Int, client: UInt64) {
+    init(shardCount: Int, client: UInt64, budget: MemoryBudget) {
+        self.budget = budget
         self.shardCount = shardCount
         self.client = client >> 1
         queues = .allocate(capacity: shardCount * Self.needCount)
@@ -100,6 +103,8 @@ struct HeldAnswers: ~Copyable {
         var held = held
         (held.frameBytes, held.requestBytes) = (frame.count, held.namedCall.isNone ? 0 : request.count)
         let queue = queue(shard, need)
+        let capacity = queue.pointee.bytes.capacity
+        defer { book(queue, since: capacity) }
         let start = queue.pointee.bytes.append(count: MemoryLayout<Held>.size + frame.count + held.requestBytes)
         start.storeBytes(of: held, as: Held.self)
         let text = start + MemoryLayout<Held>.size
@@ -124,6 +129,8 @@ struct HeldAnswers: ~Copyable {
         for index in 0..<Self.needCount {
             let need = Need(rawValue: index).unsafelyUnwrapped
             let queue = queue(shard, need)
+            let capacity = queue.pointee.bytes.capacity
+            defer { book(queue, since: capacity) }
             while !queue.pointee.bytes.isEmpty {
                 let start = UnsafeRawPointer(queue.pointee.bytes.address(of: queue.pointee.bytes.start))
                 let held = start.loadUnaligned(as: Held.self)
@@ -156,5 +163,18 @@ struct HeldAnswers: ~Copyable {
     }
 
     /// Gives the memory of empty queues back.
-    func trim() { for index in 0..<shardCount * Self.needCount { queues[index].bytes.trim() } }
+    func trim() {
+        for index in 0..<shardCount * Self.needCount {
+            let capacity = queues[index].bytes.capacity
+            queues[index].bytes.trim()
+            book(queues + index, since: capacity)
+        }
+    }
+
+    /// Tells the budget by how much a queue's memory has changed.
+    @inline(__always)
+    private func book(_ queue: UnsafeMutablePointer<Queue>, since capacity: Int) {
+        let change = queue.pointee.bytes.capacity - capacity
+        if change != 0 { budget.streams.add(change, ordering: .relaxed) }
+    }
 }

@@ -114,7 +114,7 @@ final class ShardSnapshot {
 
     private func count(bytes: Int) {
         savedBytes += bytes
-        settings.snapshotBytes.add(bytes, ordering: .relaxed)
+        settings.budget.snapshots.add(bytes, ordering: .relaxed)
     }
 }
 

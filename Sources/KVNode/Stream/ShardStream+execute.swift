@@ -14,6 +14,8 @@ struct Write {
     var isNamedHere = false
     /// Why the disks cannot give it its level of durability.
     var diskRefusal: Refusal?
+    /// What its loop holds for the shard, with what it will keep of this request.
+    var heldBytes = 0
 }
 
 /// Where the response of a write goes.
@@ -97,6 +99,9 @@ extension ShardStream {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
         let (totals, isSingle) = (draft.totals(response, renews: renews), draft.count == 1)
         if !write.isWitnessed, let refusal = refusal(of: totals, isSingle: isSingle) { throw refusal }
+        let bytes =
+            tail.count + totals.entryBytes + write.heldBytes + (draft.hasReferences ? draft.maxBytes(of: response) : 0)
+        guard write.isWitnessed || settings.budget.admits(shardBytes: bytes) else { throw .overloaded }
         let hasEntry = response.pointee.condition_failed == 0 || keeps(.entryForEveryWrite)
         // The records may replace the values of the response.
         if draft.hasReferences || !hasEntry { reply?.send(response, maxBytes: draft.maxBytes(of: response)) }
@@ -142,7 +147,7 @@ extension ShardStream {
             return .tooOld(floor: calls.floor)
         }
         if !hasEnoughMembers { return .notReady(shard: shard) }
-        let hasRoomForCall = settings.hasRoomForCalls || write.isNamedHere || calls.bytes(with: write.call) == 0
+        let hasRoomForCall = write.isNamedHere || settings.budget.admitsCall(clientBytes: calls.bytes(with: write.call))
         return hasRoom && hasRoomForCall ? nil : .overloaded
     }
 
@@ -159,7 +164,9 @@ extension ShardStream {
     }
 
     /// Whether the tail and the view's count have room for another entry. Opening entries always fit.
-    var hasRoom: Bool { tail.count < settings.shareBytes && (last.count < .max - 1 << 24 || last.view < view) }
+    var hasRoom: Bool {
+        settings.budget.admits(shardBytes: tail.count) && (last.count < .max - 1 << 24 || last.view < view)
+    }
 
     /// The version of a key's value; none if it has no value, or one whose deadline has passed.
     func value(of key: UnsafeRawBufferPointer, _ place: KeyPlace, now: MonotonicTime) -> (

@@ -26,6 +26,9 @@ struct WitnessedSets {
 
     var isEmpty: Bool { sets.isEmpty }
 
+    @inline(__always)
+    var bytes: Int { sets.isEmpty ? 0 : sets.reduce(0) { $0 + $1.bytes } }
+
     func set(of key: UnsafeRawBufferPointer, hash: UInt64) -> Witnessed? {
         sets.first { $0.hash == hash && $0.request.key.elementsEqual(key) }
     }
@@ -55,8 +58,10 @@ extension ShardStream {
         case .new: break
         }
         if keeps(.witnessConflict), witnessed.set(of: key, hash: hash) != nil { return false }
-        let bytes = witnessed.sets.reduce(key.count + value.count) { $0 + $1.bytes }
-        guard witnessed.sets.count < WitnessedSets.maxCount, bytes <= settings.shareBytes else { return false }
+        let bytes = witnessed.bytes + key.count + value.count
+        guard witnessed.sets.count < WitnessedSets.maxCount, settings.budget.admits(shardBytes: bytes) else {
+            return false
+        }
         let request = SetRequest(
             key: Array(key),
             value: Array(value),

@@ -19,14 +19,9 @@ final class StreamSettings: Sendable {
     let routing: KeyRouting
     /// Seeds hash tables and the ids that the node gives to calls.
     let seed: UInt64
-    /// What one shard's tail may take. Its witnessed calls, and each queue of its held answers, may take as much.
-    let shareBytes: Int
-    /// What the call tables of all shards may take together, and what they take.
-    let maxCallBytes: Int
-    let callBytes = Atomic(0)
+    let budget: MemoryBudget
     let cluster: NodeSettings
-    /// What the snapshots of all shards have saved, and how many there have been.
-    let snapshotBytes = Atomic(0)
+    /// How many snapshots there have been.
     let snapshotCount = Atomic<UInt64>(0)
     /// Follows the wall clock at each tick.
     let clockOffset = ClockOffset()
@@ -38,6 +33,7 @@ final class StreamSettings: Sendable {
 
     init(
         pool: MemoryPool,
+        budget: MemoryBudget,
         log: NodeLog?,
         ablations: Ablations,
         seed: UInt64,
@@ -47,14 +43,12 @@ final class StreamSettings: Sendable {
     ) {
         (self.observer, isObserved) = (observer, observer != nil)
         self.pool = pool
-        interests = Interests(pool: pool)
+        interests = Interests(pool: pool, budget: budget)
         self.log = log
         self.ablations = ablations
         self.routing = routing
         self.seed = seed
-        let quarter = pool.limitBytes == 0 ? 1 << 30 : pool.limitBytes / 4
-        shareBytes = max(1 << 20, quarter / routing.shardCount)
-        maxCallBytes = min(256 << 20, max(4 << 20, quarter))
+        self.budget = budget
         self.cluster = cluster
     }
 
@@ -66,10 +60,10 @@ final class StreamSettings: Sendable {
 
     func shard(of key: UnsafeRawBufferPointer) -> Int { routing.shard(of: key) }
 
-    var hasRoomForCalls: Bool { callBytes.load(ordering: .relaxed) < maxCallBytes }
-
-    /// Snapshots may take as much as call tables, and one largest record.
-    var hasRoomForSnapshots: Bool { snapshotBytes.load(ordering: .relaxed) < maxCallBytes + maxEntryBytes }
+    /// One largest record always fits.
+    var hasRoomForSnapshots: Bool {
+        budget.snapshots.load(ordering: .relaxed) < budget.maxSnapshotBytes + maxEntryBytes
+    }
 
     /// The wall clock at a moment of the monotonic one.
     func wall(at now: MonotonicTime) -> WallTime { clockOffset.wall(at: now) }
@@ -124,8 +118,8 @@ struct ShardStream: ~Copyable {
     /// The entries after `commit`.
     var tail = ByteFIFO()
     var calls: CallTable
-    /// What `StreamSettings.callBytes` has of `calls`.
-    private var countedCallBytes = 0
+    /// What the node's budget has counted for this replica.
+    private var counted = (calls: 0, stream: 0)
     var witnessed = WitnessedSets()
     var snapshots: [ShardSnapshot] = []
     /// The mark of the kept copy with which the replica began; nil = it began empty.
@@ -172,12 +166,13 @@ struct ShardStream: ~Copyable {
         gate.pointee.hasWitnessed.store(false, ordering: .releasing)
     }
 
-    /// Tells the node what the call table takes, or that it is about to go.
+    /// Tells the node's budget what the replica takes, or that it is about to go.
     @inline(__always)
-    mutating func countCallBytes(isEnding: Bool = false) {
-        let bytes = isEnding ? 0 : calls.bytes
-        if bytes == countedCallBytes { return }
-        settings.callBytes.add(bytes - exchange(&countedCallBytes, with: bytes), ordering: .relaxed)
+    mutating func countBytes(isEnding: Bool = false) {
+        let now = isEnding ? (calls: 0, stream: 0) : (calls: calls.bytes, stream: tail.capacity + witnessed.bytes)
+        if now.calls != counted.calls { settings.budget.calls.add(now.calls - counted.calls, ordering: .relaxed) }
+        if now.stream != counted.stream { settings.budget.streams.add(now.stream - counted.stream, ordering: .relaxed) }
+        counted = now
     }
 
     @inline(__always)
@@ -331,7 +326,7 @@ struct ShardStream: ~Copyable {
         if !header.call.isNone {
             settings.lanes.note(header.call)
             calls.note(header.call, version: header.version, entry.result, in: store) { [settings] in
-                settings.hasRoomForCalls
+                settings.budget.admitsLargeResult
             }
         }
         let hasSeveralKeys = header.flags.contains(.severalKeys)
@@ -505,7 +500,7 @@ extension ShardStream {
         let old = store.liveRecord(record.key, hash: hash)?.value
         // While a replica joins, a Touch writes the whole value again.
         if hasJoiningReplica, record.kind == .live, old?.hasSameBytes(as: record.value) == true { return }
-        calls.shared.willReplace(record.key, hash: hash) { [settings] in settings.hasRoomForCalls ? old : nil }
+        calls.shared.willReplace(record.key, hash: hash) { [settings] in settings.budget.admitsLargeResult ? old : nil }
     }
 }
 

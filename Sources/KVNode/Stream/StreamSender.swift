@@ -1,6 +1,7 @@
 import KVCore
 import KVMembership
 import KVWire
+import Synchronization
 
 /// Sends the streams of all shards that a node leads: one Store to each other node in each pass of its event loop.
 ///
@@ -229,6 +230,7 @@ final class StreamSender: @unchecked Sendable {
             defer { channel.runs.reserveCapacity(8) }
             return exchange(&channel.runs, with: [])
         }
+        node.budget.streams.add(request.runs.count, ordering: .relaxed)
         if !flushes { (request.views, links[link].viewBytes) = (exchange(&links[link].views, with: []), 0) }
         let (times, bytesInFlight) = (node.times, links[link].entries.bytesInFlight + links[link].flushes.bytesInFlight)
         let timeout = bytesInFlight > Self.bulkBytes ? times.bulk : flushes ? times.flush : times.silence
@@ -246,6 +248,7 @@ final class StreamSender: @unchecked Sendable {
             channel.inFlight -= 1
             channel.bytesInFlight -= bytes
         }
+        node.budget.streams.subtract(bytes, ordering: .relaxed)
         let positions = (try? result.get())?.positions ?? []
         var (offset, isCurrent, hasFailed, hasStored) = (0, false, false, false)
         for run in runs {

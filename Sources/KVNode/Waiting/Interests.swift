@@ -39,8 +39,6 @@ final class Interest: @unchecked Sendable {
 final class Interests: @unchecked Sendable {
     /// How long an interest outlives its last use, in milliseconds: longer than any wait.
     static let retention: UInt64 = 30_000
-    /// What the journals of all prefixes may take.
-    private static let maxJournalBytes = 16 << 20
     private static let filterWords = 8192
     /// The filter sees only so many bytes of a prefix.
     private static let filteredBytes = 62
@@ -53,29 +51,22 @@ final class Interests: @unchecked Sendable {
         var journalBytes = 0
     }
 
-    /// What interests and waiters take, and may take.
-    let bytes = Atomic(0)
-    let limitBytes: Int
-
+    private let budget: MemoryBudget
     private let pool: MemoryPool
     private let state = Mutex(State())
     /// Bit n is set if the filter has prefixes of n bytes, and `keysBit` if it has keys.
     private let lengths = Atomic<UInt64>(0)
     private let filter: UnsafeMutablePointer<Atomic<UInt64>>
 
-    init(pool: MemoryPool) {
+    init(pool: MemoryPool, budget: MemoryBudget) {
         self.pool = pool
-        limitBytes = pool.limitBytes == 0 ? 512 << 20 : min(512 << 20, max(16 << 20, pool.limitBytes / 4))
+        self.budget = budget
         let memory = UnsafeMutableRawPointer.allocate(byteCount: 8 * Self.filterWords, alignment: 64)
         memory.initializeMemory(as: UInt8.self, repeating: 0, count: 8 * Self.filterWords)
         filter = memory.bindMemory(to: Atomic<UInt64>.self, capacity: Self.filterWords)
     }
 
     deinit { filter.deallocate() }
-
-    /// Half of the memory is kept for the changes that watchers have read.
-    var hasRoomForWaiter: Bool { bytes.load(ordering: .relaxed) < limitBytes / 2 }
-    var hasRoomForChanges: Bool { bytes.load(ordering: .relaxed) < limitBytes }
 
     // MARK: Writes
 
@@ -113,7 +104,8 @@ final class Interests: @unchecked Sendable {
                     ring(interest)
                 }
             }
-            if state.journalBytes > Self.maxJournalBytes { Self.halveJournals(&state) }
+            if state.journalBytes > budget.maxJournalBytes { Self.halveJournals(&state) }
+            budget.journals.store(state.journalBytes, ordering: .relaxed)
         }
     }
 
@@ -145,7 +137,7 @@ final class Interests: @unchecked Sendable {
             let (word, bit, length) = filterBits(of: interest)
             filter[word].bitwiseOr(bit, ordering: .relaxed)
             lengths.bitwiseOr(length, ordering: .relaxed)
-            bytes.add(interest.bytes, ordering: .relaxed)
+            budget.waiters.add(interest.bytes, ordering: .relaxed)
             return interest
         }
     }
@@ -175,21 +167,31 @@ final class Interests: @unchecked Sendable {
     }
 
     /// Forgets the interests that nobody has used for the time of `retention`.
-    func forgetUnused(now: MonotonicTime) {
+    /// - Parameter isCrowded: it also forgets those that no waiter has now.
+    func forgetUnused(now: MonotonicTime, isCrowded: Bool = false) {
         guard lengths.load(ordering: .relaxed) != 0 else { return }
         state.withLock { state in
-            let unused = state.interests.values.joined().filter { now > $0.usedAt + Self.retention }
+            var unused: [Interest] = []
+            for hash in Array(state.interests.keys) {
+                for index in 0..<state.interests[hash, default: []].count
+                where isCrowded && isKnownUniquelyReferenced(&state.interests[hash, default: []][index])
+                    || now > state.interests[hash, default: []][index].usedAt + Self.retention
+                {
+                    unused.append(state.interests[hash, default: []][index])
+                }
+            }
             if unused.isEmpty { return }
             for interest in unused {
                 interest.isForgotten = true
                 interest.listeners = []
                 state.journalBytes -= interest.journals.reduce(0) { $0 + ($1?.bytes ?? 0) }
-                bytes.subtract(interest.bytes, ordering: .relaxed)
+                budget.waiters.subtract(interest.bytes, ordering: .relaxed)
                 let hash = interest.key.withUnsafeBytes { self.hash($0, length: $0.count) }
                 state.interests[hash]?.removeAll { $0 === interest }
                 if state.interests[hash]?.isEmpty == true { state.interests[hash] = nil }
             }
             rebuildFilter(&state)
+            budget.journals.store(state.journalBytes, ordering: .relaxed)
         }
     }
 

@@ -24,6 +24,8 @@ class Waiter {
     var awaited: Interest?
     /// What it has booked of the node's memory for waiters.
     var bytes = 0
+    /// The connection of its last request, for which those bytes count.
+    var owner: UInt64?
 
     init(in room: WaitingRoom) {
         self.room = room

@@ -64,6 +64,10 @@ final class WaitingRoom {
 
     private var waiters: [Int: Waiter] = [:]
     private var lastNumber = 0
+    /// What the waiters of each connection take.
+    private var bytesByConnection: [UInt64: Int] = [:]
+    /// When it may next look for memory to free.
+    private var reliefAt = MonotonicTime.zero
     private var scheduled: ArraySlice<Waiter> = []
     /// By connection and request id.
     private var requests: [UInt64: [UInt32: Waiter]] = [:]
@@ -96,6 +100,10 @@ final class WaitingRoom {
     /// The request waits from now on, and its waiter runs at the end of this pass.
     func park(_ waiter: Waiter, for frame: RequestFrame) {
         waiters[waiter.number] = waiter
+        if waiter.owner != frame.connection {
+            charge(-waiter.bytes, to: exchange(&waiter.owner, with: frame.connection))
+            charge(waiter.bytes, to: waiter.owner)
+        }
         waiter.request = (frame.connection, frame.requestID)
         waiter.interruption = isDraining ? .askAgain : nil
         requests[frame.connection, default: [:]][frame.requestID] = waiter
@@ -118,7 +126,28 @@ final class WaitingRoom {
 
     func book(_ bytes: Int, for waiter: Waiter) {
         waiter.bytes += bytes
-        interests.bytes.add(bytes, ordering: .relaxed)
+        handler.node.budget.waiters.add(bytes, ordering: .relaxed)
+        charge(bytes, to: waiter.owner)
+    }
+
+    private func charge(_ bytes: Int, to connection: UInt64?) {
+        guard let connection, bytes != 0 else { return }
+        let sum = bytesByConnection[connection, default: 0] + bytes
+        bytesByConnection[connection] = sum == 0 ? nil : sum
+    }
+
+    /// Whether a connection may have another waiter. The one that holds most is refused first, but only after the
+    /// watchers between two requests and the unused interests have gone.
+    func hasRoom(for connection: UInt64, now: MonotonicTime) -> Bool {
+        var fits: Bool {
+            let own = handler.peers.contains(connection) ? 0 : bytesByConnection[connection] ?? 0
+            return own < handler.node.budget.roomForWaiters
+        }
+        if fits || now < reliefAt { return fits }
+        reliefAt = now + handler.node.times.heartbeat
+        for watcher in exchange(&restingWatchers, with: [:]).values { remove(watcher) }
+        interests.forgetUnused(now: now, isCrowded: true)
+        return fits
     }
 
     func schedule(_ waiter: Waiter) {

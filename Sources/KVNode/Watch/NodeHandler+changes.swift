@@ -64,6 +64,9 @@ extension NodeHandler {
                 guard let journal else { return read(interest.key, &found, in: &stream, store, now: now) }
                 let known = position.since.isNone ? position.pass?.through ?? stream.last : position.since
                 if known < stream.start, stream.keeps(.watchHorizon) { return .lost }
+                // Every member has what a cursor names, so this one is forged. Its commit might never come.
+                if position.pass?.through ?? .none > stream.last { return .lost }
+                if position.pass != nil { stream.housekeeping.notePass(after: known, now: now) }
                 if position.pass == nil, position.since >= journal.from, read(journal, &found, stream, store, now: now)
                 {
                     return .read(found)
@@ -71,7 +74,15 @@ extension NodeHandler {
                 let through = position.pass?.through ?? stream.last
                 found = ShardChanges(next: position)
                 found.generation = stream.generation
-                plan = PassPlan(store: store, through: through, isBehind: journal.from > through, found: found)
+                let isOld = through < stream.housekeeping.commits.older
+                let isBehind = journal.from > through || isOld || position.since.isNone
+                plan = PassPlan(
+                    store: store,
+                    through: through,
+                    isBehind: isBehind,
+                    next: isOld ? stream.last : nil,
+                    found: found
+                )
                 return nil
             }
             return reading ?? continuePass(plan!, interest, now: now)
@@ -155,8 +166,12 @@ extension NodeHandler {
         let store: ShardStore
         let through: Version
         /// The journal does not reach back to the pass, so another pass will follow. A key that is written all the time
-        /// would escape them all. So the pass reports newer records too, though they may come again.
+        /// would escape them all. So the pass reports newer records too, though they may come again. So does
+        /// the first pass, which must miss no key that has a value.
         let isBehind: Bool
+        /// The pass has taken so long that other members may lack the tombstones since. So the next one, up to this
+        /// version, follows here.
+        let next: Version?
         let found: ShardChanges
     }
 
@@ -186,6 +201,9 @@ extension NodeHandler {
         if let cursor {
             let pass = WatchPosition.Pass(through: plan.through, node: node.name.hash64, store: storeID, cursor: cursor)
             found.next = WatchPosition(since: since, pass: pass)
+        } else if let next = plan.next {
+            found.next.pass = WatchPosition.Pass(through: next, node: node.name.hash64, store: storeID, cursor: .start)
+            found.needed = max(found.needed, next)
         }
         return .read(found)
     }

@@ -17,7 +17,8 @@ extension NodeHandler {
             room.remove(resting)
             watcher = nil
         }
-        guard watcher != nil || room.interests.hasRoomForWaiter else {
+        guard watcher != nil || room.hasRoom(for: frame.connection, now: now) else {
+            node.budget.noteRefusal()
             throw Refusal.tooManyWaiters.error(method: .watch, node: node)
         }
         let interest = room.interests.interest(in: request.key, isPrefix: request.isPrefix, shards: shards, now: now)

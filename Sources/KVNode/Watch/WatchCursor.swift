@@ -17,6 +17,9 @@ struct WatchPosition: Equatable, Sendable {
     /// It begins at the shard's newest version, which is not known yet.
     var isFromNow = false
     var pass: Pass?
+
+    /// The values that are there have yet to be reported.
+    var isCopying: Bool { since.isNone && !isFromNow }
 }
 
 /// All that a node needs to continue a watch. Clients send it back as they got it.

@@ -44,6 +44,8 @@ final class Watcher: Waiter {
         /// Until when a new watcher waits for the first word of each shard, so that busy shards starve no others.
         let graceEnd: MonotonicTime
         let latestEnd: MonotonicTime
+        /// Some existing values had not been reported when it came.
+        let wasCopying: Bool
     }
 
     private enum Source: Equatable { case here, node(String), nowhere }
@@ -51,10 +53,13 @@ final class Watcher: Waiter {
     // Times in milliseconds.
     static let longestWait: UInt64 = 20_000
     /// With the longest wait, a cursor is never older than a tombstone can get.
-    private static let longestRelayedWait: UInt64 = 10_000
+    private static let longestRelayedWait: UInt64 = 20_000
     private static let longestRest: UInt64 = 5000
     /// What an answer may hold, and what a watcher may have read ahead, unless one value is larger.
     private static let maxBytes = 4 << 20
+
+    /// How many shards of this node it copies at a time. So each request continues all of their passes.
+    private static let maxCopies = 4
 
     private let id: UInt64
     private let isRelayed: Bool
@@ -91,6 +96,9 @@ final class Watcher: Waiter {
     /// Each part knows where it begins.
     private var hasBegun: Bool { !parts.contains { $0.position.isFromNow } }
 
+    /// Some existing values have yet to be reported.
+    private var isCopying: Bool { parts.contains(where: \.position.isCopying) }
+
     // MARK: Requests
 
     /// Whether the request follows this watcher's last answer.
@@ -107,7 +115,8 @@ final class Watcher: Waiter {
             address: room.handler.address(of: frame),
             waitEnd: min(now + wait, latestEnd),
             graceEnd: min(beganAt + node.times.heartbeat, latestEnd),
-            latestEnd: latestEnd
+            latestEnd: latestEnd,
+            wasCopying: isCopying
         )
         (partsLeft, needsRound) = (0, true)
         room.park(self, for: frame)
@@ -137,10 +146,18 @@ final class Watcher: Waiter {
         }
         let wasBegun = hasBegun
         var isFull = isFull
-        while partsLeft > 0, !isFull, !isLost {
+        // During a first copy each round is finished, or the shards that are done would fall behind their horizons.
+        let here = poll.wasCopying ? node.name.hash64 : 0
+        var copies = poll.wasCopying ? parts.count { $0.position.isCopying && $0.position.pass?.node == here } : 0
+        while partsLeft > 0, !isLost, !isFull || poll.wasCopying && hasRoom {
             guard budget > 0 else { return room.schedule(self) }
-            let count = batches.count
-            if wasBegun || parts[nextPart].position.isFromNow { budget -= visit(nextPart, now: now) }
+            let (count, position) = (batches.count, parts[nextPart].position)
+            let isNewCopy = position.isCopying && position.pass == nil && source(of: parts[nextPart]) == .here
+            if wasBegun || position.isFromNow, !isNewCopy || !isFull && copies < Self.maxCopies {
+                budget -= visit(nextPart, now: now)
+                let next = batches.count > count ? batches.last?.positions.first?.position : parts[nextPart].position
+                if isNewCopy, next?.pass != nil { copies += 1 }
+            }
             (nextPart, partsLeft) = ((nextPart + 1) % parts.count, partsLeft - 1)
             if batches.count != count { isFull = self.isFull }
         }
@@ -155,10 +172,14 @@ final class Watcher: Waiter {
         room.schedule(self, at: nextTime(poll, isFull: isFull, now: now))
     }
 
+    /// It may read more ahead.
+    private var hasRoom: Bool {
+        node.budget.admitsChanges && (!hasBegun || batches.reduce(0) { $0 + $1.bytes } < Self.maxBytes)
+    }
+
+    /// It has enough for an answer, or no room for more.
     private var isFull: Bool {
-        let ready = batches.reduce(0) { $0 + ($1.hold == nil ? $1.bytes : 0) }
-        if !room.interests.hasRoomForChanges { return true }
-        return hasBegun && (ready >= NodeHandler.changeBytes || batches.reduce(0) { $0 + $1.bytes } >= Self.maxBytes)
+        !hasRoom || hasBegun && batches.reduce(0) { $0 + ($1.hold == nil ? $1.bytes : 0) } >= NodeHandler.changeBytes
     }
 
     private func nextTime(_ poll: Poll, isFull: Bool, now: MonotonicTime) -> MonotonicTime {
@@ -180,7 +201,9 @@ final class Watcher: Waiter {
             return true
         }
         let isHeard = now >= poll.graceEnd || !parts.contains { !$0.isHeard && $0.state != .idle }
-        guard hasBegun, isHeard, hasChanges || now >= poll.waitEnd else { return false }
+        guard hasBegun, isHeard, hasChanges || now >= poll.waitEnd || poll.wasCopying && !isCopying else {
+            return false
+        }
         var (response, bytes) = (WatchResponse(), 0)
         let limit = min(Self.maxBytes, node.settings.maxResponseBytes - 64 * parts.count)
         batches.removeAll { batch in
@@ -191,7 +214,7 @@ final class Watcher: Waiter {
             return true
         }
         issued = cursor
-        response.cursor = issued
+        (response.cursor, response.isExistingComplete) = (issued, !isCopying)
         poll.address.send(response)
         budget -= 5000 + bytes / 2
         return true
@@ -334,7 +357,7 @@ final class Watcher: Waiter {
     }
 
     private func askOtherNodes(onlyUnbegun: Bool, now: MonotonicTime) {
-        guard !isRelayed, room.interests.hasRoomForChanges else { return }
+        guard !isRelayed, node.budget.admitsChanges else { return }
         var groups: [String: [Int]] = [:]
         for (index, part) in parts.enumerated() where part.state == .idle {
             guard part.position.isFromNow || !onlyUnbegun, part.failingSince == nil || now >= retryAt else { continue }
@@ -343,11 +366,11 @@ final class Watcher: Waiter {
         for (name, indices) in groups.sorted(by: { $0.key < $1.key }) {
             lastRequest += 1
             for index in indices { parts[index].state = .asked(request: lastRequest, node: name) }
-            // The first request only shows that the node answers. The later ones wait no longer than the watcher has
-            // lived, so a caller that changes its node all the time leaves few of them behind.
+            // The first request only shows that the node answers. The later ones wait long only if the watcher has been
+            // idle, so a caller that changes its node all the time leaves few of them behind.
             let isProbe = indices.contains { !parts[$0].isHeard || parts[$0].failingSince != nil }
-            let age = max(node.times.heartbeat, now.milliseconds(since: beganAt))
-            let wait = isProbe ? 1 : min(age, Self.longestRelayedWait)
+            let wait =
+                isProbe ? 1 : now < beganAt + node.times.heartbeat ? node.times.heartbeat : Self.longestRelayedWait
             let request = WatchRequest(
                 key: interest.key,
                 isPrefix: interest.isPrefix,
@@ -374,7 +397,7 @@ final class Watcher: Waiter {
             for index in indices { fail(index, now: now) }
             return retryAt = now + node.times.heartbeat / 2
         }
-        guard response.changes.isEmpty || room.interests.hasRoomForChanges else {
+        guard response.changes.isEmpty || node.budget.admitsChanges else {
             for index in indices { parts[index].state = .idle }
             return
         }

@@ -20,10 +20,19 @@ extension ClusterStatus {
             return "\(node.name): \(failure.message)"
         }
         if let settings { details.append(settings.rows.map { $0.joined(separator: " ") }.joined(separator: ", ")) }
+        if let fullest = statuses.filter({ $0.memoryBudgetBytes > 0 }).max(by: { Self.share($0) < Self.share($1) }) {
+            let parts = fullest.memoryParts.map { "\($0.name) \(ByteSize(bytes: $0.bytes))" }.joined(separator: ", ")
+            details.append("\(fullest.node) has \(ByteSize(bytes: fullest.memoryBudgetBytes)): \(parts)")
+        }
         if let registry = statuses.first(where: { !$0.registry.isEmpty })?.registry {
             details.append("registry \(registry)")
         }
         return Self.lines(headline) + "\n" + table.text + (details.isEmpty ? "" : "\n" + Self.lines(details))
+    }
+
+    /// How much of its memory budget a node uses.
+    private static func share(_ status: GetStatusResponse) -> Double {
+        status.memoryParts.reduce(0) { $0 + Double($1.bytes) } / Double(status.memoryBudgetBytes)
     }
 
     private static func lines(_ lines: [String]) -> String { lines.map { "\($0.onOneLine)\n" }.joined() }

@@ -74,8 +74,8 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: """
-            The memory for records and connections together. Beyond it Sets are refused; 0 = no limit. The default is \
-            three quarters of the cgroup's limit, if there is one.
+            The memory for records and for all work under way. Beyond it writes are refused; 0 = no limit. The default \
+            is three quarters of the cgroup's limit, if there is one.
             """
     )
     var maxMemory = ByteSize(bytes: (ControlGroup.memoryLimitBytes ?? 0) / 4 * 3)
@@ -84,8 +84,7 @@ struct ServerCommand: AsyncParsableCommand {
         parsing: .unconditional,
         help: """
             The part of --max-memory for incomplete requests and unread answers. Beyond it the server closes the \
-            connection that holds most. (default: an eighth, but room for the largest request; 512MiB without a \
-            limit)
+            connection that holds most. (default: half of what the records leave; 512MiB without a limit)
             """
     )
     var maxConnectionMemory: ByteSize?
@@ -94,7 +93,7 @@ struct ServerCommand: AsyncParsableCommand {
         parsing: .unconditional,
         help: """
             The most connections, of which a quarter (64 at the most) are reserved for other nodes and operators. \
-            (default: what the limit on open files leaves room for)
+            (default: what the limit on open files leaves room for, and one for each 64KiB of --max-memory)
             """
     )
     var maxConnections: Int?
@@ -210,9 +209,10 @@ extension ServerCommand {
         server.fileSecret = try secret.read()
         server.loops = ServerConfiguration(listeners: [], threadCount: threads)
         server.loops.maxWaitMilliseconds = UInt64(maxWait / .milliseconds(1))
-        server.loops.maxConnections = maxConnections ?? OpenFileLimit.maxConnections
         server.loops.leastBytesPerSecond = minClientRate.bytes
-        server.memory = MemoryBudget(totalBytes: maxMemory.bytes, connectionBytes: maxConnectionMemory?.bytes)
+        server.memory = MemoryLimits(totalBytes: maxMemory.bytes, connectionBytes: maxConnectionMemory?.bytes)
+        server.loops.maxConnections =
+            maxConnections ?? min(OpenFileLimit.maxConnections, server.memory.connectionCount ?? .max)
         server.drainTimeout = drainTimeout
         server.copyOptions.bytesPerSecond = copyRate.bytes
         server.dataDirectory = dataDir

@@ -104,8 +104,19 @@ extension NodeReading {
                 ("process", max(0, Double(residentBytes) - pool)),
             ]
         )
-        text.add("shardkv_memory_limited_bytes", "What --max-memory limits: records and tables.", pool)
-        text.add("shardkv_memory_limit_bytes", "--max-memory; 0 = no limit.", Double(status.memoryLimitBytes))
+        text.add("shardkv_memory_limited_bytes", "Records and tombstones with their tables.", pool)
+        text.add(
+            "shardkv_memory_limit_bytes",
+            "Their share of --max-memory; 0 = no limit.",
+            Double(status.memoryLimitBytes)
+        )
+        text.add("shardkv_memory_budget_bytes", "--max-memory; 0 = no limit.", Double(status.memoryBudgetBytes))
+        text.add(
+            "shardkv_memory_part_bytes",
+            "All that counts against --max-memory.",
+            by: "part",
+            status.memoryParts.map { ($0.name, Double($0.bytes)) }
+        )
     }
 
     private func addShards(to text: inout MetricsText) {

@@ -38,7 +38,7 @@ final class SettingsFollower: Sendable {
         capacity = NodeCapacity(
             node: configuration.node,
             hasDisk: hasDisk,
-            requestBytes: memory.requestBytes(under: settings)
+            requestBytes: memory.requestBytes
         )
         self.registry = registry
         self.logger = logger
@@ -46,7 +46,7 @@ final class SettingsFollower: Sendable {
     }
 
     /// - Parameter choices: a later one overrides an earlier one.
-    static func settingsOfNewCluster(_ choices: [SettingsChange], hasDisk: Bool, _ memory: MemoryBudget)
+    static func settingsOfNewCluster(_ choices: [SettingsChange], hasDisk: Bool, _ memory: MemoryLimits)
         -> ClusterSettings
     {
         let durability = choices.compactMap(\.durability).last ?? (hasDisk ? .durable : .memory)
@@ -57,8 +57,7 @@ final class SettingsFollower: Sendable {
         if let chosen = choices.compactMap(\.maxValueBytes).last { return settings(valueBytes: chosen) }
         // Nobody has asked for large values, so a server with little memory halves the default until it fits.
         var fitting = settings(valueBytes: Limits.defaultMaxValueBytes)
-        while fitting.limits.maxValueBytes > 1024, fitting.limits.maxPayloadBytes > memory.requestBytes(under: fitting)
-        {
+        while fitting.limits.maxValueBytes > 1024, fitting.limits.maxPayloadBytes > memory.modestRequestBytes {
             fitting = settings(valueBytes: fitting.limits.maxValueBytes / 2)
         }
         return fitting

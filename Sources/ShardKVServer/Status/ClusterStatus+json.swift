@@ -75,6 +75,8 @@ extension ClusterStatus {
                     ("uptime_ms", .integer(status.uptimeMilliseconds)),
                     ("memory_bytes", .integer(status.memoryBytes)),
                     ("memory_limit_bytes", .integer(status.memoryLimitBytes)),
+                    ("memory_budget_bytes", .count(status.memoryBudgetBytes)),
+                    ("memory_parts", .object(status.memoryParts.map { ($0.name, .count($0.bytes)) })),
                     ("draining", .boolean(status.isDraining)),
                     ("cluster", .string(status.cluster)),
                     ("registry", .string(status.registry)),

@@ -121,8 +121,8 @@ import Testing
     @Test func largeRequestsThatWaitKeepOutOnlyLargeOnes() {
         let replicas = Replicas(memoryLimitBytes: 8 << 20)
         let large = SetRequest(key: [1], value: Array(repeating: 1, count: 400_000))
-        let writes = (0..<4).map { _ in replicas.n2.submit(large) }
-        #expect(writes.map { $0.error?.reason } == [nil, nil, nil, .overloaded])
+        let writes = (0..<5).map { _ in replicas.n2.submit(large) }
+        #expect(writes.map { $0.error?.reason } == [nil, nil, nil, nil, .overloaded])
         #expect(replicas.n2.submit(SetRequest(key: [1], value: [1])).isWaiting)
         replicas.settle()
         #expect(replicas.n2.submit(large).isWaiting)

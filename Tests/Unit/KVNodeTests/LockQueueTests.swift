@@ -47,6 +47,12 @@ import Testing
         #expect(n1.handler.room?.count == 0)
     }
 
+    @Test func aFreeLockNeedsNoWaiter() throws {
+        let server = Server(shardCount: 1)
+        let response = try server.call(LockRequest(key: [1], owner: [1], ttlMilliseconds: 100, waitMilliseconds: 1000))
+        #expect(!response.isConditionFailed && server.handler.room == nil)
+    }
+
     @Test func theOwnerNeedsNoTurn() {
         _ = (send(request(1)), send(request(2)))
         #expect(send(request(1)).response?.isConditionFailed == false)

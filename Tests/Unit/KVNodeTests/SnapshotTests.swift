@@ -26,7 +26,7 @@ import Testing
     }
 
     private func savedBytes(_ server: Server) -> Int {
-        server.node.table.settings.snapshotBytes.load(ordering: .relaxed)
+        server.node.budget.snapshots.load(ordering: .relaxed)
     }
 
     /// More keys are written between two pages than a page holds, and the tables grow meanwhile.

@@ -140,11 +140,12 @@ import Testing
     @Test func aShardThatHangsRefusesOnlyItsOwnWrites() {
         let replicas = Replicas(shardCount: 8, memoryLimitBytes: 32 << 20)
         let (n1, value) = (replicas.n1, [UInt8](repeating: 1, count: 300_000))
-        let writes = (0..<6).map { _ in n1.submit(replicas.set(n1.key(shard: 1), value)) }
-        #expect(writes.map { $0.error?.reason } == [nil, nil, nil, nil, .overloaded, .overloaded])
+        let writes = (0..<100).map { _ in n1.submit(replicas.set(n1.key(shard: 1), value)) }
+        let taken = writes.filter { $0.error?.reason != .overloaded }
+        #expect((20..<60).contains(taken.count), "it borrows more than an eighth, and less than half")
         let other = n1.submit(replicas.set(n1.key(shard: 2), value))
         replicas.settle()
-        #expect(other.response != nil && writes.prefix(4).allSatisfy { $0.response != nil })
+        #expect(other.response != nil && taken.allSatisfy { $0.response != nil })
     }
 
     @Test func theLargestEntryReachesTheReplicas() {
@@ -188,7 +189,7 @@ import Testing
             let call = CallID(client: client, number: 0, firstOpen: 0, began: n1.world.wall.milliseconds)
             return n1.submit(SetRequest(key: [1], value: [], call: call)).response != nil
         }
-        let refused = (100..<40_000).first { !isTaken(from: $0) }
+        let refused = (100..<80_000).first { !isTaken(from: $0) }
         #expect(refused ?? 0 > 10_000)
         #expect(isTaken(from: 0), "a write without an id")
         for _ in 0..<3 {
@@ -196,7 +197,7 @@ import Testing
             n1.node.tickStreams()
         }
         #expect(isTaken(from: 50_000))
-        #expect(n1.node.table.settings.callBytes.load(ordering: .relaxed) < 10_000)
+        #expect(n1.node.budget.calls.load(ordering: .relaxed) < 10_000)
     }
 
     /// A large entry needs a Store of its own.

@@ -73,7 +73,7 @@ extension Server {
         #expect(try watch.drain() == ["key"])
     }
 
-    @Test func existingValuesComeOnceWhileWritesGoOn() throws {
+    @Test func existingValuesComeWhileWritesGoOn() throws {
         let server = Server(shardCount: 2)
         let filler = String(repeating: "x", count: 20_000)
         for number in 0..<100 { server.set("k\(number)", filler) }
@@ -83,7 +83,7 @@ extension Server {
         #expect(changes.count < 50)
         for number in 1..<100 { server.set("k\(number)", "new") }
         changes += try watch.drain()
-        #expect(Set(changes).count == changes.count && !changes.contains("k0"))
+        #expect(!changes.contains("k0"))
         for number in 1..<100 { #expect(changes.last { $0.hasPrefix("k\(number)=") } == "k\(number)=new") }
     }
 
@@ -138,7 +138,7 @@ extension Server {
         server.delete("k")
         server.maintain(milliseconds: 120_000)
         #expect(try server.call(watch.request).beginAgain)
-        #expect(server.node.table.settings.interests.bytes.load(ordering: .relaxed) < 1000)
+        #expect(server.node.budget.waiters.load(ordering: .relaxed) < 1000)
     }
 
     @Test(arguments: [false, true]) func aCursorFromBeforeALossBeginsAgain(isPrefix: Bool) throws {
@@ -190,15 +190,54 @@ extension Server {
         #expect(watches[1].pending.response?.cursor.isEmpty == false && server.handler.room?.count == 0)
     }
 
-    @Test func theMemoryOfWatchersIsBounded() {
-        let server = Server(shardCount: 64, memoryLimitBytes: 32 << 20)
-        let interests = server.node.table.settings.interests
-        interests.bytes.add(interests.limitBytes / 2 - 100_000, ordering: .relaxed)
-        let refused = (0..<30).map { Watch("k\($0)", at: server) }.count { $0.pending.error?.reason == .overloaded }
-        #expect(refused > 0 && refused < 30)
+    @Test func theConnectionWithMostWatchersIsRefusedFirst() {
+        let server = Server(shardCount: 64, memoryLimitBytes: 4 << 20)
+        let watches = (0..<200).map { Watch("k\($0)", at: server) }
+        #expect((1..<200).contains(watches.count { $0.pending.error?.reason == .overloaded }))
+        #expect(server.handler.waitingRoom.hasRoom(for: 2, now: server.now))
         server.maintain(milliseconds: 40_000)
         server.run()
-        #expect(interests.bytes.load(ordering: .relaxed) == interests.limitBytes / 2 - 100_000)
+        #expect(server.node.budget.waiters.load(ordering: .relaxed) == 0)
+    }
+
+    @Test(arguments: [0, 100]) func aWatcherLearnsWhenTheExistingValuesAreComplete(count: Int) throws {
+        let server = Server(shardCount: 8)
+        for number in 0..<count { server.set("k\(number)", String(repeating: "x", count: 20_000)) }
+        let watch = Watch("k", withExisting: true, at: server)
+        var keys: Set<Substring> = []
+        while try !#require(watch.pending.response).isExistingComplete {
+            keys.formUnion(try watch.next().map { $0.prefix { $0 != "=" } })
+            for number in 0..<count / 2 { server.set("k\(number)", "new") }
+        }
+        #expect(keys.union(try watch.next().map { $0.prefix { $0 != "=" } }).count == count)
+    }
+
+    /// The copy takes minutes, while other keys are deleted all the time.
+    @Test(arguments: [1, 8]) func aSlowFirstCopyFinishes(shardCount: Int) throws {
+        let server = Server(shardCount: shardCount)
+        for number in 0..<200 { server.set("k\(number)", String(repeating: "x", count: 20_000)) }
+        let watch = Watch("k", withExisting: true, at: server)
+        var (keys, rounds) = (Set<String>(), 0)
+        while !watch.pending.isWaiting {
+            keys.formUnion(try watch.next().map { String($0.prefix { $0 != "=" }) })
+            rounds += 1
+            for number in 0..<20 where keys.count < 200 {
+                server.set("other\(rounds).\(number)", "1")
+                server.delete("other\(rounds).\(number)")
+            }
+            // Longer than an interest lasts, so no journal helps.
+            if keys.count < 200 { server.maintain(milliseconds: 40_000) }
+        }
+        #expect(keys.count == 200 && rounds > 3)
+    }
+
+    @Test func aForgedCursorLeavesNothingBehind() throws {
+        let server = Server(shardCount: 1)
+        let watch = Watch("k", at: server)
+        let cursor = try #require(watch.pending.response).cursor
+        watch.request.cursor = cursor.dropLast() + [2] + StreamBytes.words(.max, 0, 0, 0) + [0, 0, 0, 0]
+        #expect(server.submit(watch.request).response?.beginAgain == true)
+        #expect(server.handler.room?.isHolding(for: 1) == false)
     }
 
     @Test func wrongRequestsAreRefused() throws {

@@ -289,10 +289,26 @@ import Testing
         #expect(story.cluster.get("key", on: "n1") == (rule == nil ? "value" : "nothing"), story.log)
     }
 
-    /// R15, R16: a node without a disk sets its copy aside, and then the shard's only member dies.
-    @Test func aCopyThatWasSetAsideStaysUntilItHasCaughtUp() {
-        let report = SimulatedHistory(Scenario(seed: 1139)).run()
-        #expect(report.isGood, "\(report.failures) \(report.violations)")
+    /// R15, R16: n1 sets its copy aside, and then the shard's only member loses its disk.
+    @Test func aCopyThatWasSetAsideStaysUntilItHasCaughtUp() throws {
+        let story = try startWithoutVolumes(without: nil)
+        let cluster = story.cluster
+        #expect(cluster.recover(1, without: "", on: "n1").contains("begins EMPTY"))
+        settle(story)
+        story.hold(.getShardContents)
+        cluster.crash("n1")
+        cluster.mount("n1")
+        cluster.start("n1")
+        cluster.run(milliseconds: 3000)
+        #expect(try cluster.keysSetAside(on: "n1") == ["key"], story.log)
+        cluster.crash("n2")
+        cluster.replaceDisk("n2")
+        cluster.start("n2")
+        cluster.network.holds = { _ in false }
+        cluster.run(milliseconds: 3000)
+        _ = cluster.recover(1, without: "", on: "n1")
+        settle(story)
+        #expect(cluster.get("key", on: "n1") == "value", story.log)
     }
 
     /// R16: the operator was wrong.

@@ -1,0 +1,33 @@
+import CLinux
+import KVEventLoop
+import KVNode
+import Synchronization
+
+/// Keeps the parts of a server's memory in line with the cluster's settings, and with each other.
+final class MemoryFollower: Sendable {
+    /// After the working memory has shrunk by so much, the heap gives its free pages back.
+    private static let trimBytes = 8 << 20
+
+    private let limits: MemoryLimits
+    /// The most working memory in use since the heap was last trimmed.
+    private let peakBytes = Atomic(0)
+
+    init(_ limits: MemoryLimits) { self.limits = limits }
+
+    /// Call it at each tick.
+    func follow(_ node: Node, _ server: EpollServer) {
+        let (settings, budget) = (node.settings.value, node.budget)
+        budget.divide(
+            recordBytes: limits.recordBytes(under: settings),
+            reserveBytes: limits.reserveBytes(under: settings)
+        )
+        server.limitMemory(to: limits.connectionBytes(workingBytes: budget.workingBytes))
+        node.setConnections(server.usage)
+        // Records do not live in the heap, so they cannot use what the other parts have freed there.
+        let used = budget.usedWorkingBytes
+        guard peakBytes.max(used, ordering: .relaxed).newValue - used > max(Self.trimBytes, budget.workingBytes / 8)
+        else { return }
+        linux_trim_heap()
+        peakBytes.store(used, ordering: .relaxed)
+    }
+}
