@@ -43,9 +43,12 @@ public struct Watch: AsyncSequence, Sendable {
         public var events: [Event]
         /// For the next position.
         public var cursor: [UInt8]
+        /// This batch and those before it have all the values that `Start.existing` asks for.
+        public var isExistingComplete: Bool
 
         /// A batch with these parts.
-        public init(events: [Event], cursor: [UInt8]) {
+        public init(events: [Event], cursor: [UInt8], isExistingComplete: Bool = true) {
+            self.isExistingComplete = isExistingComplete
             self.events = events
             self.cursor = cursor
         }
@@ -56,12 +59,25 @@ public struct Watch: AsyncSequence, Sendable {
         fileprivate let store: any KeyValueStore
         fileprivate var position: Position
         fileprivate var events: ArraySlice<Event> = []
+        fileprivate var isExistingComplete = false
 
         /// Waits for the next event. It is never nil.
         /// - Throws: CANCELLED if the task is cancelled or the client is closed; UNAUTHENTICATED or PERMISSION_DENIED.
         public mutating func next(isolation actor: isolated (any Actor)?) async throws(ShardKVError) -> Event? {
+            try await next(endsWithExisting: false)
+        }
+
+        /// The next event of a watch that began with the existing values; nil = all of those have been reported. Go on
+        /// with `next` then. It throws as `next` does.
+        public mutating func nextExisting() async throws(ShardKVError) -> Event? {
+            try await next(endsWithExisting: true)
+        }
+
+        private mutating func next(endsWithExisting: Bool, isolation: isolated (any Actor)? = #isolation)
+            async throws(ShardKVError) -> Event?
+        {
             var retries = Retries()
-            while events.isEmpty {
+            while events.isEmpty, !(endsWithExisting && isExistingComplete) {
                 do {
                     take(try await store.changes(of: position))
                     retries = Retries()
@@ -72,6 +88,7 @@ public struct Watch: AsyncSequence, Sendable {
 
         fileprivate mutating func take(_ batch: Batch) {
             (events, position.cursor) = (batch.events[...], batch.cursor)
+            isExistingComplete = batch.isExistingComplete && events.first != .reset
             if events.first == .reset { (position.start, position.cursor) = (.existing, []) }
         }
     }

@@ -181,6 +181,10 @@ extension Watch.Batch {
             if change.deleted { return .deleted(key: change.key, version: change.version.rawValue) }
             return .set(key: change.key, Entry(change.value, change.ttlMillisecondsRemaining, change.version))
         }
-        self.init(events: response.beginAgain ? [.reset] : events, cursor: response.cursor)
+        self.init(
+            events: response.beginAgain ? [.reset] : events,
+            cursor: response.cursor,
+            isExistingComplete: response.isExistingComplete
+        )
     }
 }

@@ -116,12 +116,12 @@ extension ProcessTests {
                 }
                 #expect(later > version)
             }
-            var missing = Set(keys.dropFirst())
-            for try await case .set(let key, _) in try await store.watch(prefix: "item:", from: .existing) {
-                #expect(key != keys[0])
-                missing.remove(key)
-                if missing.isEmpty { break }
+            var existing = try await store.watch(prefix: "item:", from: .existing).makeAsyncIterator()
+            var found: Set<[UInt8]> = []
+            while let event = try await existing.nextExisting() {
+                if case .set(let key, _) = event { found.insert(key) }
             }
+            #expect(found.isSuperset(of: keys.dropFirst()) && !found.contains(keys[0]))
         }
 
         /// n1 is the primary of two shards, and dies while it holds watches and the claims of waiters.

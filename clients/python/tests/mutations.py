@@ -215,7 +215,7 @@ MUTATIONS = [
         "though no other call is open",
         "call_ids.py",
         "self._open.pop(call.number, None)",
-        "pass",
+        "None",
     ),
     Mutation(
         "the shard's floor is ignored",

@@ -73,3 +73,18 @@ async def test_a_watch_says_when_it_must_begin_again(cluster: FakeCluster) -> No
         assert (await anext(changes)).value == b"a"
     asked = [request.message for request in cluster.requests(Method.WATCH)]
     assert [(each.cursor, each.after, each.with_existing) for each in asked[::2]] == [(b"", 5, False), (b"", 0, True)]
+
+
+async def test_the_existing_values_end_and_the_watch_goes_on(cluster: FakeCluster) -> None:
+    complete = kv_pb2.WatchResponse(cursor=b"3", existing_complete=True).SerializeToString()
+    answers = {b"": answer(b"1", b"a"), b"1": answer(b"2", b"b"), b"2": complete, b"3": answer(b"4", b"c")}
+
+    async def by_cursor(request: Request) -> bytes:
+        return answers[request.message.cursor]
+
+    async with cluster, cluster.client(options=patient()) as client:
+        for node in cluster.nodes.values():
+            node.script = by_cursor
+        watch = await client.watch("k", prefix=True, existing=True)
+        assert [change.value async for change in watch.existing()] == [b"a", b"b"]
+        assert (await anext(watch)).value == b"c"

@@ -6,6 +6,7 @@ import logging
 import math
 import random
 from collections import deque
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 from time import monotonic
 from typing import Self
@@ -52,6 +53,7 @@ class _Watch:
         )
         self._changes: deque[Change] = deque()
         self._has_missed_deletes = False
+        self._is_existing_complete = False
         self._random_shard = random.getrandbits(32)
         """Spreads the watchers of prefixes over the nodes."""
 
@@ -61,10 +63,12 @@ class _Watch:
         await self._ask(0.0)
         return self
 
-    async def _next(self, timeout: Duration | None) -> Change | None:
+    async def _next(self, timeout: Duration | None, ends_with_existing: bool = False) -> Change | None:
         end = math.inf if timeout is None else monotonic() + arguments.seconds("timeout", timeout)
         failures = 0
         while not self._changes and not self._has_missed_deletes:
+            if ends_with_existing and self._is_existing_complete:
+                break
             try:
                 await self._ask(min(end - monotonic(), LONGEST_HOLD_SECONDS))
                 failures = 0
@@ -100,6 +104,7 @@ class _Watch:
                 link, routing.route(shard), Method.WATCH, payload, kv_pb2.WatchResponse, deadline, hold
             )
             response = await read.run()
+        self._is_existing_complete = response.existing_complete
         if response.begin_again:
             request.cursor, request.after, request.with_existing = b"", 0, True
             self._has_missed_deletes = True
@@ -129,6 +134,11 @@ class Watch(_Watch):
         """The next change; None = there was none in time. Raises ShardKVError if no node could tell that."""
         return finish(self._next(timeout))
 
+    def existing(self) -> Iterator[Change]:
+        """The changes until all values that `existing=True` asked for have been reported. The watch then goes on."""
+        while change := finish(self._next(None, ends_with_existing=True)):
+            yield change
+
 
 class AsyncWatch(_Watch):
     """An endless iterator of changes, for one task at a time. It waits for a cluster that cannot be reached.
@@ -147,3 +157,8 @@ class AsyncWatch(_Watch):
     async def next(self, timeout: Duration | None = None) -> Change | None:
         """The next change; None = there was none in time. Raises ShardKVError if no node could tell that."""
         return await self._next(timeout)
+
+    async def existing(self) -> AsyncIterator[Change]:
+        """The changes until all values that `existing=True` asked for have been reported. The watch then goes on."""
+        while change := await self._next(None, ends_with_existing=True):
+            yield change
