@@ -5,17 +5,21 @@ values over one connection; P: requests in flight. Fails if a request needs 5 % 
 says. With three replicas the limit is 15 %, because timing decides how many messages a batch takes between them. After
 a change that is meant to cost more, --save records the new ones, and its commit says why.
 
+The rows "as clients send it" have call ids and times to live, 64 calls in flight, and sessions of 200 bytes. A lock and
+its release are counted together, as the mean of the two.
+
 With three replicas a Set goes to the primary; the row of the replica has that node's share of the same Set.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import tempfile
 import time
 from argparse import Namespace
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -25,7 +29,7 @@ from harness import HarnessError, free_port
 from programs import MeasureError, messages, note, shardkv
 from report import RESULTS, Report
 from servers import result
-from wire import GRPCConnection
+from wire import DELETE, INCREMENT, LOCK, SET, TOUCH, Connection, GRPCConnection
 
 OPTIONS = {"requests": (int, 20_000, 5_000, "of each kind; over gRPC a quarter")}
 RECORDED = RESULTS / "instructions.json"
@@ -109,6 +113,59 @@ def alone(options: Namespace) -> Counts:
                 yield f"{operation} P={depth}", counter.steadily(load, options.requests)[0]
 
 
+Call = tuple[int, str, dict[str, object]]
+"""A method, the type of its request, and the fields beside the key, the view and the call id."""
+SESSION, OWNER, HALF_HOUR = bytes(200), b"owner of the lock", 1_800_000
+CALLS: dict[str, tuple[bytes, list[Call]]] = {
+    "Set with its version": (b"session", [(SET, "Set", {"value": SESSION, "ttl_ms": HALF_HOUR, "with_version": True})]),
+    "Set if absent": (
+        b"session",
+        [(SET, "Set", {"value": SESSION, "ttl_ms": HALF_HOUR, "with_version": True, "condition": {"absent": True}})],
+    ),
+    "get-and-touch": (b"session", [(TOUCH, "Touch", {"with_value": True, "ttl_ms": HALF_HOUR})]),
+    "Delete": (b"session", [(DELETE, "Delete", {})]),
+    "Increment": (b"counter", [(INCREMENT, "Increment", {"amount": 1, "ttl_ms": HALF_HOUR})]),
+    "Lock and release": (
+        b"lock",
+        [
+            (LOCK, "Lock", {"owner": OWNER, "ttl_ms": HALF_HOUR, "wait_ms": 1000}),
+            (DELETE, "Delete", {"condition": {"value": OWNER}}),
+        ],
+    ),
+}
+"""The prefix of the keys, and the calls that each key gets in turn."""
+
+
+def as_clients(prefix: bytes, calls: list[Call], cluster: Cluster, node: str) -> Load:
+    """Each of 64 callers has a key, and one call in flight."""
+    kv = messages()
+    ids = [kv.CallId(client=number, lane=number) for number in memoryview(os.urandom(8 * 64)).cast("Q")]
+
+    def encode(name: str, fields: dict[str, object], caller: int) -> bytes:
+        call = ids[caller]
+        call.number += 1
+        call.first_open, call.began_ms = call.number, int(time.time() * 1000)
+        request = getattr(kv, f"{name}Request")(key=b"%s-%08x" % (prefix, caller), view=1, call=call, **fields)
+        return bytes(request.SerializeToString())
+
+    def send(requests: int) -> None:
+        with ExitStack() as stack:
+            connections = [stack.enter_context(Connection(cluster.ports[node], method)) for method, _, _ in calls]
+            for sent in range(0, requests // len(calls), len(ids)):
+                callers = range(min(len(ids), requests // len(calls) - sent))
+                for connection, (_, name, fields) in zip(connections, calls):
+                    connection.call([encode(name, fields, caller) for caller in callers])
+
+    return send
+
+
+def calls(options: Namespace) -> Counts:
+    with counted_cluster(["n1"], shards=8) as counter:
+        for name, (prefix, steps) in CALLS.items():
+            load = partial(as_clients, prefix, steps, counter.cluster)
+            yield f"{name}, as clients send it", counter.steadily(load, options.requests // 2)[0]
+
+
 def over_grpc(operation: str, ports: dict[str, int], node: str) -> Load:
     """As a generated stub calls: without a view or a call id."""
     message = messages().GetRequest if operation == "GET" else partial(messages().SetRequest, value=bytes(32))
@@ -137,7 +194,7 @@ def replicated(options: Namespace) -> Counts:
             yield f"{operation} P={DEPTH}, three replicas, over gRPC at the primary", counts[0]
 
 
-PARTS = {"alone": (alone, 1.05), "replicated": (replicated, 1.15)}
+PARTS = {"alone": (alone, 1.05), "calls": (calls, 1.05), "replicated": (replicated, 1.15)}
 """What is counted, and how many times the recorded number it may be."""
 
 
