@@ -184,15 +184,17 @@ struct Replica: Sendable {
             if let source, next.member(source) == nil { joiner?.progress = .waiting(until: .zero) }
             return
         }
+        // The winner of a recovery may hear of a later view first. Nobody else can have an entry of its stream.
+        let beginsStream = member == nil && next.hasEarlierStream && mine.joined == next.streamStart
         if member == nil { role = .member(Member(since: known.now)) }
-        let duty = duty(isFirst: next.primary == mine, in: next, known)
+        let duty = duty(isFirst: next.primary == mine, beginsStream: beginsStream, in: next, known)
         member?.duty = duty
     }
 
     /// The registry has the same view under a newer revision.
     mutating func refresh(_ entry: HeartbeatResponse.ViewEntry) { viewEntry = entry }
 
-    private func duty(isFirst: Bool, in view: ShardView, _ known: Knowledge) -> Duty {
+    private func duty(isFirst: Bool, beginsStream: Bool, in view: ShardView, _ known: Knowledge) -> Duty {
         guard isFirst else {
             return (primary?.since ?? takeover?.since).map { .handingOver(primarySince: $0) } ?? .follower
         }
@@ -202,7 +204,7 @@ struct Replica: Sendable {
             return .primary(primary)
         }
         // S7: a new primary orders nothing before it has the tails of the others. A new stream has none.
-        let needsTails = view.streamStart != view.number && known.keeps(.gather)
+        let needsTails = view.streamStart != view.number && !beginsStream && known.keeps(.gather)
         return needsTails ? .takingOver(Takeover(since: view.number)) : .primary(Primary(since: view.number))
     }
 

@@ -70,4 +70,13 @@ import Testing
         known.isDurable = false
         #expect(proposal?.durableWrites == .onRequest)
     }
+
+    /// It must not answer reads of a stream that it has not opened, while a joining replica hangs.
+    @Test func theWinnerOfARecoveryWaitsForNoTailEvenIfItSkipsItsView() {
+        var view = ShardView.make(5, ["n2"]).restarted(by: .first("n1", joined: 6), at: .none, leavesGap: false)
+        (view.number, view.joining) = (7, [.first("n2", joined: 7)])
+        var winner = Replica(shard: 1)
+        winner.adopt(view, Knowledge.ofN1())
+        #expect(winner.primary != nil)
+    }
 }
