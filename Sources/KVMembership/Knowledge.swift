@@ -8,7 +8,7 @@ struct Knowledge: Sendable {
     let disabled: Set<MembershipRule>
 
     var roster: Roster
-    var links: LinkMatrix
+    var links: LinkMonitor
     var grants: Grants
     var wall = WallTime.zero
     var disk = DiskCondition()
@@ -22,7 +22,7 @@ struct Knowledge: Sendable {
         self.times = times
         self.disabled = disabled
         roster = Roster(node: node, process: process)
-        links = LinkMatrix(times: times, disabled: disabled, now: now)
+        links = LinkMonitor(times: times, disabled: disabled, now: now)
         grants = Grants(times: times)
     }
 

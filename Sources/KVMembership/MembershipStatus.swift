@@ -18,7 +18,7 @@ package struct MembershipStatus: Sendable {
     private let replicas: [Replica]
 
     private var roster: Roster { known.roster }
-    var links: LinkMatrix { known.links }
+    var links: LinkMonitor { known.links }
 
     init(_ known: Knowledge, _ replicas: [Replica]) {
         self.known = known
@@ -63,7 +63,7 @@ package struct MembershipStatus: Sendable {
     package func clockAhead(of node: String) -> Int64? { links.clockAhead(of: node) }
 
     /// A greater difference between wall clocks is reported, in milliseconds.
-    package static var clockTolerance: UInt64 { LinkMatrix.clockTolerance }
+    package static var clockTolerance: UInt64 { LinkMonitor.clockTolerance }
 
     // MARK: Shards
 

@@ -1,7 +1,7 @@
 // KVMembership decides which replicas of a node's shards there are, what they may do, and when the views change: the
 // rules R1 to R18 of docs/replication.md. It does no I/O and reads no clock, so tests and the simulation drive it.
 //
-// `Roster`, `LinkMatrix` and `Grants` hold what the node knows of other nodes, and a `Replica` holds its role in one
+// `Roster`, `LinkMonitor` and `Grants` hold what the node knows of other nodes, and a `Replica` holds its role in one
 // shard. `ViewRules` and `RecoveryPlan` are functions of those. The coordinator feeds inputs to all of them.
 
 package import KVCore

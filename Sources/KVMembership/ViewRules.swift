@@ -16,7 +16,7 @@ struct ViewRules {
     private let isInDoubt: Bool
 
     private var roster: Roster { known.roster }
-    private var links: LinkMatrix { known.links }
+    private var links: LinkMonitor { known.links }
     private var node: String { known.node }
     private var owners: [String] { roster.owners(of: replica.shard) }
 

@@ -5,7 +5,7 @@ import Testing
 @testable import KVMembership
 
 /// R8, as n1 sees it.
-@Suite struct LinkMatrixTests {
+@Suite struct LinkMonitorTests {
     private var known = Knowledge.ofN1()
 
     init() { known.pass(5000, heard: ["n2": [], "n3": []]) }

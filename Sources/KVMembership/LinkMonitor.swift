@@ -4,7 +4,7 @@ import KVWire
 
 /// What a node knows of its links to the other nodes, and what those say of their own links. It schedules the
 /// heartbeats, and judges who is silent, and which end of a broken link is to blame (R8).
-struct LinkMatrix: Sendable {
+struct LinkMonitor: Sendable {
     /// What another node has said of itself in its last answer.
     struct Condition: Sendable, Equatable {
         var hasRoom = true
