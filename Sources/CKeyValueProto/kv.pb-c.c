@@ -5688,7 +5688,7 @@ const ProtobufCMessageDescriptor kv__problem_report__descriptor =
   (ProtobufCMessageInit) kv__problem_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__peer_status__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__peer_status__field_descriptors[7] =
 {
   {
     "node",
@@ -5762,8 +5762,21 @@ static const ProtobufCFieldDescriptor kv__peer_status__field_descriptors[6] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "down",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PeerStatus, down),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__peer_status__field_indices_by_name[] = {
+  6,   /* field[6] = down */
   5,   /* field[5] = ended */
   2,   /* field[2] = heard */
   3,   /* field[3] = lost */
@@ -5774,7 +5787,7 @@ static const unsigned kv__peer_status__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__peer_status__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__peer_status__descriptor =
 {
@@ -5784,7 +5797,7 @@ const ProtobufCMessageDescriptor kv__peer_status__descriptor =
   "Kv__PeerStatus",
   "kv",
   sizeof(Kv__PeerStatus),
-  6,
+  7,
   kv__peer_status__field_descriptors,
   kv__peer_status__field_indices_by_name,
   1,  kv__peer_status__number_ranges,
@@ -7266,12 +7279,12 @@ static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[7
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "unanswered",
+    "padding",
     7,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
+    PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatRequest, unanswered),
+    offsetof(Kv__HeartbeatRequest, padding),
     NULL,
     NULL,
     0,             /* flags */
@@ -7283,8 +7296,8 @@ static const unsigned kv__heartbeat_request__field_indices_by_name[] = {
   4,   /* field[4] = known_change */
   3,   /* field[3] = known_process */
   0,   /* field[0] = node */
+  6,   /* field[6] = padding */
   1,   /* field[1] = process */
-  6,   /* field[6] = unanswered */
   5,   /* field[5] = wall_ms */
 };
 static const ProtobufCIntRange kv__heartbeat_request__number_ranges[1 + 1] =
@@ -7307,7 +7320,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
   (ProtobufCMessageInit) kv__heartbeat_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[10] =
+static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[17] =
 {
   {
     "process",
@@ -7418,26 +7431,117 @@ static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "troubled",
+    "down",
     10,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_STRING,
-    offsetof(Kv__HeartbeatResponse, n_troubled),
-    offsetof(Kv__HeartbeatResponse, troubled),
+    offsetof(Kv__HeartbeatResponse, n_down),
+    offsetof(Kv__HeartbeatResponse, down),
     NULL,
     &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "late",
+    11,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__HeartbeatResponse, n_late),
+    offsetof(Kv__HeartbeatResponse, late),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "slow",
+    12,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__HeartbeatResponse, n_slow),
+    offsetof(Kv__HeartbeatResponse, slow),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "padding",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, padding),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "flush_ms",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, flush_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "disk_fails",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, disk_fails),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "copying",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, copying),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "memory_percent",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, memory_percent),
+    NULL,
+    NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   4,   /* field[4] = change */
+  15,   /* field[15] = copying */
+  14,   /* field[14] = disk_fails */
+  9,   /* field[9] = down */
+  13,   /* field[13] = flush_ms */
   2,   /* field[2] = granted */
   6,   /* field[6] = has_room */
   1,   /* field[1] = incarnation */
+  10,   /* field[10] = late */
   8,   /* field[8] = leaving */
+  16,   /* field[16] = memory_percent */
+  12,   /* field[12] = padding */
   0,   /* field[0] = process */
-  9,   /* field[9] = troubled */
+  11,   /* field[11] = slow */
   7,   /* field[7] = unflushed_ms */
   3,   /* field[3] = views */
   5,   /* field[5] = wall_ms */
@@ -7445,7 +7549,7 @@ static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__heartbeat_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
 {
@@ -7455,7 +7559,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
   "Kv__HeartbeatResponse",
   "kv",
   sizeof(Kv__HeartbeatResponse),
-  10,
+  17,
   kv__heartbeat_response__field_descriptors,
   kv__heartbeat_response__field_indices_by_name,
   1,  kv__heartbeat_response__number_ranges,

@@ -10,12 +10,14 @@ struct Knowledge: Sendable {
     var roster: Roster
     var links: LinkMonitor
     var grants: Grants
+    var registry: RegistryContact
     var wall = WallTime.zero
     var disk = DiskCondition()
     /// The cluster's durability level is `durable`.
     var isDurable = false
-    /// When this process began to shut down; nil = it has not.
-    var leavingSince: MonotonicTime?
+    /// From when this process began to shut down until it ends at the latest; nil = it has not begun.
+    var drain: ClosedRange<MonotonicTime>?
+    var capacity = LinkMonitor.Capacity()
 
     init(node: String, process: UInt64, times: ReplicationTimes, disabled: Set<MembershipRule> = [], now: MonotonicTime)
     {
@@ -24,16 +26,22 @@ struct Knowledge: Sendable {
         roster = Roster(node: node, process: process)
         links = LinkMonitor(times: times, disabled: disabled, now: now)
         grants = Grants(times: times)
+        registry = RegistryContact(times: times)
     }
 
     var node: String { roster.node }
     var now: MonotonicTime { links.now }
-    var isLeaving: Bool { leavingSince != nil }
+    var isLeaving: Bool { drain != nil }
 
     func keeps(_ rule: MembershipRule) -> Bool { disabled.isEmpty || !disabled.contains(rule) }
 
     /// It is this node, or has answered lately.
     func reaches(_ name: String) -> Bool { name == node || links.isInContact(name) }
+
+    /// It is another node that has answered lately, and is not about to end.
+    func isStaying(_ name: String) -> Bool { links.isInContact(name) && !links.condition(of: name).isLeaving }
+
+    func capacity(of name: String) -> LinkMonitor.Capacity { name == node ? capacity : links.capacity(of: name) }
 
     /// The map wants the shard at this node, and the process is not about to end.
     func wants(_ shard: Int) -> Bool { !isLeaving && roster.owners(of: shard).contains(node) }

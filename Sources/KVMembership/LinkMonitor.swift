@@ -2,16 +2,34 @@ import KVCore
 import KVSharding
 import KVWire
 
-/// What a node knows of its links to the other nodes, and what those say of their own links. It schedules the
-/// heartbeats, and judges who is silent, and which end of a broken link is to blame (R8).
+/// Measures a node's links to the other nodes. It schedules the heartbeats, and puts its own row and the rows in their
+/// answers together into the `LinkMatrix` by which R8 decides.
 struct LinkMonitor: Sendable {
-    /// What another node has said of itself in its last answer.
+    /// What a node says of itself in its answers.
     struct Condition: Sendable, Equatable {
         var hasRoom = true
         /// Its process is about to end.
         var isLeaving = false
         /// Its disk is far behind, so no write can be durable there.
         var isDiskBehind = false
+    }
+
+    /// What the planner needs to know of a node besides. Unlike a `Condition`, it concerns no shard's view.
+    struct Capacity: Sendable, Equatable {
+        var diskFails = false
+        /// It copies a shard, and gets on with that.
+        var isCopying = false
+        var memoryPercent = 0
+    }
+
+    /// What a node has measured of its requests to the others.
+    struct Row: Sendable, Equatable {
+        /// A heartbeat or a Store has waited for half a lease, and none of its kind has succeeded since.
+        var down: [String] = []
+        /// It was down, or a heartbeat took a fifth of a lease, in the last three leases.
+        var late: [String] = []
+        /// It answers much more slowly than the other nodes.
+        var slow: [String] = []
     }
 
     /// What an answer to a heartbeat has changed.
@@ -40,29 +58,20 @@ struct LinkMonitor: Sendable {
         var process: UInt64 = 0
         var knownChange: UInt64 = 0
         var condition = Condition()
+        var capacity = Capacity()
         var clockAhead: Int64 = 0
-        /// The nodes that have lately failed to answer it in time, the latest first.
-        var troubled: [String] = []
+        var row = Row()
 
-        /// When its last heartbeat arrived, and from which of its processes.
+        /// When its last heartbeat arrived.
         var requestReceivedAt = MonotonicTime.zero
-        var requestingProcess: UInt64 = 0
-        /// When its last heartbeat arrived that did not complain of missing answers.
-        var hearsAt = MonotonicTime.zero
-        /// When it last failed to answer this node in time.
-        var troubledAt: MonotonicTime?
-
-        /// It has answered heartbeats but not a Store, so it counts as silent until this time.
-        var stuckUntil = MonotonicTime.zero
-        /// When the first of those Stores was sent.
-        var stuckSince = MonotonicTime.zero
-        /// From when on a Store that succeeds ends that silence again.
-        var pardonAt = MonotonicTime.zero
-        /// A Store has succeeded since the last late one.
-        var storesAgain = false
-
-        /// Its state at the last tick.
-        var wasSilent = false
+        /// When its present process was first heard of. The silence of an earlier one does not count.
+        var processSince = MonotonicTime.zero
+        /// A Store has failed, so the link is down until this time, or until a Store succeeds.
+        var storesFailUntil = MonotonicTime.zero
+        var lateUntil = MonotonicTime.zero
+        var slowUntil = MonotonicTime.zero
+        /// Nil = the link is not down.
+        var downSince: MonotonicTime?
         var isLost = false
         var quality = LinkQuality()
 
@@ -72,6 +81,10 @@ struct LinkMonitor: Sendable {
 
     /// A greater difference between wall clocks is reported, in milliseconds.
     static let clockTolerance: UInt64 = 2000
+    /// Larger than a packet of a network with jumbo frames.
+    private static let padding = [UInt8](repeating: 0, count: 9000)
+    /// A node is slow if it delays its answers so long, and four times as long as other nodes do.
+    private static let slowMilliseconds: UInt64 = 20
 
     private let times: ReplicationTimes
     private let disabled: Set<MembershipRule>
@@ -81,6 +94,14 @@ struct LinkMonitor: Sendable {
     private var tickedAt: MonotonicTime
     /// When this process last resumed after a pause. Other nodes do not count as silent during the pause.
     private var awakeAt: MonotonicTime
+    /// One of this node's links has just gone down, so its heartbeats test all others with large packets.
+    private var padsUntil = MonotonicTime.zero
+
+    /// These are as of the last `refresh`.
+    private(set) var row = Row()
+    private(set) var matrix = LinkMatrix()
+    /// The nodes that most rows call slow. This node may be one of them.
+    private(set) var slowNodes: Set<String> = []
 
     init(times: ReplicationTimes, disabled: Set<MembershipRule> = [], now: MonotonicTime) {
         self.times = times
@@ -112,11 +133,11 @@ struct LinkMonitor: Sendable {
     /// - Parameter isInView: whether some view names a node. The registry keeps every node that ever was, and their
     ///   addresses may belong to other programs by now. So a node gets heartbeats only while the map or a view names
     ///   it, or while it sends some itself.
-    /// - Returns: the nodes that have fallen silent or have returned, and what to tell the operator.
-    mutating func tick(_ roster: Roster, isInView: (String) -> Bool) -> (changed: [String], events: [ReplicationEvent])
-    {
+    /// - Returns: what to tell the operator.
+    mutating func tick(_ roster: Roster, isInView: (String) -> Bool) -> [ReplicationEvent] {
         tickedAt = now
-        var (changed, events) = ([String](), [ReplicationEvent]())
+        findSlowLinks()
+        var events: [ReplicationEvent] = []
         for index in links.indices {
             var link = links[index]
             defer { links[index] = link }
@@ -125,10 +146,6 @@ struct LinkMonitor: Sendable {
             if isCalled && !link.isCalled { link.knownSince = now }
             link.isCalled = isCalled
             guard isCalled else { continue }
-
-            let isSilent = isSilent(link)
-            if isSilent { link.troubledAt = now }
-            if exchange(&link.wasSilent, with: isSilent) != isSilent { changed.append(link.node) }
 
             // Report later than the failover happens, so that a short stall is not logged.
             let hasEnded = roster.hasEnded(link.process)
@@ -142,7 +159,53 @@ struct LinkMonitor: Sendable {
                     : .peerBack(node: link.node)
             )
         }
-        return (changed, events)
+        return events
+    }
+
+    private mutating func findSlowLinks() {
+        let delays = links.filter(isAnswering).compactMap(\.quality.delayMilliseconds).sorted()
+        guard let longest = delays.last, longest >= Self.slowMilliseconds else { return }
+        let limit = max(Self.slowMilliseconds, 4 * delays[(delays.count - 1) / 2])
+        for index in links.indices where isAnswering(links[index]) {
+            if links[index].quality.delayMilliseconds ?? 0 >= limit { links[index].slowUntil = now + times.slowness }
+        }
+    }
+
+    // MARK: The matrix
+
+    /// Brings the row and the matrix up to date. Call it after each input.
+    /// - Returns: the links that have gone down, or are up again.
+    mutating func refresh(_ roster: Roster) -> Set<LinkMatrix.Link> {
+        row = Row()
+        var rows: [(node: String, row: Row)] = []
+        for index in links.indices where links[index].isCalled {
+            let name = links[index].node
+            if isDown(links[index]) {
+                links[index].downSince = links[index].downSince ?? now
+                links[index].lateUntil = now + times.isolation
+                row.down.append(name)
+            } else {
+                links[index].downSince = nil
+                if now < links[index].lateUntil { row.late.append(name) }
+                if now < links[index].slowUntil { row.slow.append(name) }
+            }
+            if isAnswering(links[index]), !disabled.contains(.rows) { rows.append((name, links[index].row)) }
+        }
+        rows.append((roster.node, row))
+
+        // The links of a process that has ended say nothing of the nodes at their other ends.
+        let isRunning = { [self] (name: String) in self[name].map { !roster.hasEnded($0.process) } ?? true }
+        var (next, accusers) = (LinkMatrix(), [String: Int]())
+        for (name, row) in rows where row != Row() {
+            next.add(rowOf: name, down: row.down.filter(isRunning), late: row.late.filter(isRunning))
+            for other in row.slow { accusers[other, default: 0] += 1 }
+        }
+        slowNodes = Set(accusers.filter { $0.value >= 2 && 2 * $0.value >= rows.count }.keys)
+        let changed = exchange(&matrix, with: next).down.symmetricDifference(next.down)
+        if changed.contains(where: { next.down.contains($0) && [$0.first, $0.second].contains(roster.node) }) {
+            padsUntil = now + times.isolation
+        }
+        return changed
     }
 
     // MARK: This node's heartbeats
@@ -162,7 +225,8 @@ struct LinkMonitor: Sendable {
                 knownChange: link.knownChange,
                 wallMilliseconds: wall.milliseconds
             )
-            request.isUnanswered = now > max(link.heardAt, awakeAt) + times.lease && !disabled.contains(.deafness)
+            // A link that loses only large packets must not look good again because heartbeats are small.
+            if now < padsUntil || link.downSince != nil, !disabled.contains(.padding) { request.padding = Self.padding }
             due.append((link.node, request))
         }
         return due
@@ -173,7 +237,7 @@ struct LinkMonitor: Sendable {
         let index = add(node)
         let isOutage = sentAt > awakeAt && links[index].contactAt > .zero
         links[index].quality.noteFailedHeartbeat(isRefused: isRefused, isOutage: isOutage, now: now)
-        if sentAt >= awakeAt { links[index].troubledAt = now }
+        if sentAt >= awakeAt { links[index].lateUntil = now + times.isolation }
         // After a timeout the next one goes at once: the node may have stood still for a moment.
         links[index].nextHeartbeatAt = sentAt + times.heartbeat / 2
         return links[index].process
@@ -184,16 +248,26 @@ struct LinkMonitor: Sendable {
     {
         let index = add(node)
         // TCP turns lost packets into late answers.
-        let isSlow = sentAt > awakeAt && now >= sentAt + times.heartbeat
-        links[index].quality.noteAnswer(isSlow: isSlow, now: now)
+        let isLate = sentAt > awakeAt && now >= sentAt + times.heartbeat
         var news = News(isNewProcess: note(answer.process, at: index))
         var link = links[index]
         defer { links[index] = link }
-        if isSlow { link.troubledAt = max(sentAt, link.troubledAt ?? .zero) }
+        link.quality.noteAnswer(isLate: isLate, now: now)
+        if sentAt > awakeAt {
+            link.quality.noteDelay(roundTrip: now.milliseconds(since: sentAt), flush: UInt64(answer.flushMilliseconds))
+        }
+        if isLate { link.lateUntil = now + times.isolation }
         news.isFirstContact = link.contactAt == .zero
         news.isReturn = sentAt > link.contactAt + times.silence
         link.contactAt = max(link.contactAt, sentAt)
-        (link.knownChange, link.troubled) = (answer.change, answer.troubled)
+        link.knownChange = answer.change
+        link.row = Row(down: answer.down, late: answer.late, slow: answer.slow)
+        link.capacity = Capacity(
+            diskFails: answer.diskFails,
+            isCopying: answer.isCopying,
+            memoryPercent: answer.memoryPercent,
+            hasCrowdedCalls: answer.callsCrowded
+        )
 
         let hasLearned = news.isNewProcess || !answer.views.isEmpty
         link.nextHeartbeatAt =
@@ -218,135 +292,63 @@ struct LinkMonitor: Sendable {
     /// - Returns: whether it comes from a new process.
     mutating func heartbeatReceived(_ request: HeartbeatRequest) -> Bool {
         let index = add(request.node)
-        (links[index].requestReceivedAt, links[index].requestingProcess) = (now, request.process)
-        if !request.isUnanswered { links[index].hearsAt = now }
+        links[index].requestReceivedAt = now
         return note(request.process, at: index)
-    }
-
-    /// This node's row of the matrix: the nodes that have lately failed to answer it, the latest first. Of those that
-    /// fail right now, the one that has been silent for longest comes first.
-    func troubledNodes(_ roster: Roster) -> [String] {
-        links.filter { isTroubled($0) && roster.isInMap($0.node) }
-            .sorted { ($0.troubledAt ?? .zero, $1.contactAt) > ($1.troubledAt ?? .zero, $0.contactAt) }.map(\.node)
     }
 
     /// - Returns: whether the process is new.
     private mutating func note(_ process: UInt64, at index: Int) -> Bool {
         guard process != links[index].process else { return false }
-        (links[index].process, links[index].knownChange, links[index].stuckUntil) = (process, 0, .zero)
-        links[index].quality.forgetFaults()
+        var link = links[index]
+        defer { links[index] = link }
+        (link.process, link.processSince, link.knownChange) = (process, now, 0)
+        (link.storesFailUntil, link.slowUntil, link.row) = (.zero, .zero, Row())
+        link.quality.forgetFaults()
         return true
     }
 
     // MARK: Stores
 
-    /// - Returns: whether that counts. It does not if the time ran out while this process was paused.
-    mutating func storeTimedOut(_ node: String) -> Bool {
-        guard now >= awakeAt + times.silence else { return false }
+    /// It does not count if the time ran out while this process was paused.
+    mutating func storeTimedOut(_ node: String) {
+        guard now >= awakeAt + times.silence else { return }
         let index = add(node)
-        if now >= links[index].stuckUntil { links[index].stuckSince = now.earlier(by: times.silence) }
-        (links[index].stuckUntil, links[index].storesAgain) = (now + 2 * times.lease, false)
+        links[index].storesFailUntil = now + 2 * times.lease
         links[index].quality.noteOutage(now: now)
-        return true
     }
 
-    /// One late Store drops nobody. A second one soon after does.
-    /// - Returns: whether the node's silence is over.
-    mutating func storeSucceeded(_ node: String) -> Bool {
-        let index = add(node)
-        links[index].storesAgain = true
-        guard now < links[index].stuckUntil, now >= links[index].pardonAt else { return false }
-        (links[index].stuckUntil, links[index].pardonAt) = (.zero, now + times.isolation)
-        return true
-    }
+    mutating func storeSucceeded(_ node: String) { links[add(node)].storesFailUntil = .zero }
 
-    /// It counts as silent because it has not taken this node's Stores, whatever its heartbeats do.
-    func failsStores(_ node: String) -> Bool { now < self[node]?.stuckUntil ?? .zero }
+    // MARK: This node's row
 
-    // MARK: Silence
+    /// It has answered lately. A node that has only just become known is neither in contact nor down.
+    func isInContact(_ node: String) -> Bool { self[node].map { isAnswering($0) && !isDown($0) } ?? false }
 
-    /// It has answered lately. A node that has only just become known is neither in contact nor silent.
-    func isInContact(_ node: String) -> Bool {
-        guard let link = self[node] else { return false }
-        return link.contactAt > .zero && now <= link.contactAt + times.silence && !failsStores(node)
-            && !isMute(link)
-    }
+    /// This node's requests to it fail.
+    func isDown(_ node: String) -> Bool { self[node].map(isDown) ?? true }
 
-    func isSilent(_ node: String) -> Bool { self[node].map(isSilent) ?? true }
+    /// It has answered a heartbeat that was sent at this time or later.
+    func hasAnswered(_ node: String, since time: MonotonicTime) -> Bool { self[node]?.contactAt ?? .zero >= time }
 
-    private func isSilent(_ link: Link) -> Bool {
-        now > max(link.heardAt, awakeAt) + times.silence || now < link.stuckUntil || isMute(link)
-    }
+    private func isAnswering(_ link: Link) -> Bool { link.contactAt > .zero && now <= link.contactAt + times.silence }
 
-    /// It has lately answered this node late, or not at all.
-    private func isTroubled(_ link: Link) -> Bool { link.troubledAt.map { now < $0 + times.isolation } ?? false }
+    /// Its requests arrive, whatever becomes of this node's.
+    func isHeard(_ node: String) -> Bool { self[node].map { now < $0.requestReceivedAt + times.lease } ?? false }
 
-    /// Its requests do not arrive, or their answers do not. So it can neither get a grant nor send writes.
-    private func isMute(_ link: Link) -> Bool { now > max(link.hearsAt, link.knownSince, awakeAt) + times.muteness }
+    /// Its link is not down, and not merely because its process is too new to be judged.
+    func deservesGrant(_ node: String) -> Bool { self[node].map { !isSilent($0) && !isDown($0) } ?? false }
 
-    // MARK: Blame
+    private func isSilent(_ link: Link) -> Bool { now > max(link.heardAt, awakeAt) + times.silence }
 
-    /// A process that has just started may join, and become a member, before it has answered this node.
-    /// - Parameter learnedAt: when this node learned the view that names the replica.
-    func mayBeNew(_ replica: ShardView.Replica, learnedAt: MonotonicTime) -> Bool {
-        now < min(learnedAt, self[replica.node]?.requestReceivedAt ?? .zero) + times.silence
-    }
-
-    /// Whether a silent member is to blame for its silence, and not this node.
-    func blames(_ member: ShardView.Replica, learnedAt: MonotonicTime, _ roster: Roster) -> Bool {
-        guard let link = self[member.node] else { return true }
-        // The nodes of the map that have answered, and are not known to have ended.
-        let others = links.filter { roster.isInMap($0.node) && $0.contactAt > .zero && !roster.hasEnded($0.process) }
-        return !mayBeNew(member, learnedAt: learnedAt)
-            && !defers(to: link, process: member.process, learnedAt: learnedAt, among: others, as: roster.node)
-            && !isDisputed(link, by: others.filter { $0.node != member.node }, as: roster.node)
-    }
-
-    /// A node that is cut off from most others is probably the faulty one, so it lets them act first.
-    private func defers(to link: Link, process: UInt64, learnedAt: MonotonicTime, among others: [Link], as node: String)
-        -> Bool
-    {
-        // One node that answers heartbeats and nothing else is no sign of that, and would never act.
-        let stuck = others.count { isSilent($0) && now <= min($0.contactAt, $0.requestReceivedAt) + times.silence }
-        guard 2 * (others.count { isSilent($0) } - (stuck == 1 ? 1 : 0)) > others.count else { return false }
-        // The member lives, and this node cannot reach it. The member will drop this node.
-        let isAsking = link.requestingProcess == process && now < link.requestReceivedAt + times.lease
-        if isAsking && link.requestReceivedAt > link.contactAt + times.silence {
-            if others.count(where: { now < $0.requestReceivedAt + times.lease }) > 1 { return true }
-            // If the member gets no answers either, it waits too. Then the first name acts first.
-            let wait = node < link.node ? times.isolation : 2 * times.isolation
-            return now < max(link.hearsAt, learnedAt, awakeAt) + wait
-        }
-        return others.count > 1
-            && now < max(learnedAt, min(link.contactAt, link.requestReceivedAt), awakeAt) + times.isolation
-    }
-
-    /// No third node blames the member, so the fault may be this node's.
-    private func isDisputed(_ link: Link, by thirds: [Link], as node: String) -> Bool {
-        guard !thirds.isEmpty, !disabled.contains(.dispute) else { return false }
-        let heard = thirds.filter { now < $0.contactAt + times.isolation }
-        // Of the two, a third node blames the one that failed it last. Only a fresh answer tells which one that is.
-        let isBlamed = heard.contains { third in
-            third.troubled.first { $0 == link.node || $0 == node } == link.node
-                && now <= third.contactAt + times.silence
-        }
-        if isBlamed { return false }
-        // They hear the member better than this node. So the member stays, and drops this node if it has to.
-        let named = heard.flatMap(\.troubled)
-        if named.contains(node) && !named.contains(link.node) { return true }
-        let isStuck = failsStores(link.node)
-        let since = max(awakeAt, min(link.contactAt, link.hearsAt, isStuck ? link.stuckSince : .max))
-        let showsLife = now < link.requestReceivedAt + times.lease && (!isStuck || link.storesAgain)
-        // A late Store counts as trouble, even if it was forgiven before a tick saw it.
-        let hasOtherTrouble = heard.contains { isTroubled($0) || now < $0.pardonAt }
-        // A member counts as stuck for less than the longer wait. Without a third node, nobody else would drop it.
-        let isSure = (!heard.isEmpty || isStuck) && !hasOtherTrouble && !showsLife
-        return now < since + (isSure ? times.muteness : times.isolation)
+    private func isDown(_ link: Link) -> Bool {
+        isSilent(link) && now > link.processSince + times.silence || now < link.storesFailUntil
     }
 
     // MARK: Observations
 
     func condition(of node: String) -> Condition { indices[node].map { links[$0].condition } ?? Condition() }
+
+    func capacity(of node: String) -> Capacity { indices[node].map { links[$0].capacity } ?? Capacity() }
 
     /// The nodes that get heartbeats.
     var calledNodes: [String] { links.filter(\.isCalled).map(\.node) }
@@ -372,7 +374,8 @@ struct LinkMonitor: Sendable {
                 isHeard: !hasEnded && isRecent(link.requestReceivedAt),
                 isLost: link.isLost,
                 isUnstable: link.quality.isUnstable(now: now),
-                hasEnded: hasEnded || link.quality.isRefused
+                hasEnded: hasEnded || link.quality.isRefused,
+                isDown: link.downSince.map { now >= $0 + times.lease } ?? false
             )
         }
     }

@@ -1,6 +1,6 @@
 import KVCore
 
-/// How well another node has answered in the last seconds. No rule of replication depends on it.
+/// How well another node has answered in the last seconds. It decides no membership.
 struct LinkQuality: Sendable {
     /// A link is unstable for so long after its last fault.
     private static let memoryMilliseconds: UInt64 = 10_000
@@ -8,21 +8,36 @@ struct LinkQuality: Sendable {
     private static let outagesMilliseconds: UInt64 = 25_000
     /// Failures that begin within this time are one outage.
     private static let oneOutageMilliseconds: UInt64 = 1500
-    /// So many slow answers make a link unstable.
-    private static let slowAnswersLimit = 6
+    /// So many late answers make a link unstable.
+    private static let lateAnswersLimit = 6
+    /// The delay of a link is the median of so many answers, which take about five leases.
+    private static let delaySamples = 25
 
+    /// How much longer than its fastest answer the node usually takes, with its disk; nil = it is not known yet.
+    private(set) var delayMilliseconds: UInt64?
+    private var delays: [UInt64] = []
+    private var fastestRoundTrip = UInt64.max
     /// The last heartbeat has failed.
     private(set) var isFailing = false
     /// The other machine said that no process listens at the port.
     private(set) var isRefused = false
     private var failedAt = MonotonicTime.zero
-    /// When the last two outages began, and when the last slow answers came.
+    /// When the last two outages began, and when the last late answers came.
     private var outages: [MonotonicTime] = []
-    private var slowAnswers: [MonotonicTime] = []
+    private var lateAnswers: [MonotonicTime] = []
 
-    mutating func noteAnswer(isSlow: Bool, now: MonotonicTime) {
+    mutating func noteAnswer(isLate: Bool, now: MonotonicTime) {
         (isFailing, isRefused) = (false, false)
-        if isSlow { slowAnswers = slowAnswers.suffix(Self.slowAnswersLimit - 1) + [now] }
+        if isLate { lateAnswers = lateAnswers.suffix(Self.lateAnswersLimit - 1) + [now] }
+    }
+
+    /// Both are in milliseconds. The fastest round trip is the node's distance, which is no fault.
+    mutating func noteDelay(roundTrip: UInt64, flush: UInt64) {
+        fastestRoundTrip = min(fastestRoundTrip, roundTrip)
+        delays.append(roundTrip - fastestRoundTrip + flush)
+        guard delays.count == Self.delaySamples else { return }
+        delayMilliseconds = delays.sorted()[Self.delaySamples / 2]
+        delays.removeFirst(Self.delaySamples / 5)
     }
 
     /// - Parameter isOutage: false = the link is not to blame, because this process stood still or has just started.
@@ -38,13 +53,15 @@ struct LinkQuality: Sendable {
     }
 
     /// The other node has a new process, so its restart says nothing of the link.
-    mutating func forgetFaults() { (outages, slowAnswers) = ([], []) }
+    mutating func forgetFaults() {
+        (outages, lateAnswers, delays, delayMilliseconds, fastestRoundTrip) = ([], [], [], nil, .max)
+    }
 
     func isUnstable(now: MonotonicTime) -> Bool {
         let flaps =
             outages.count == 2 && outages[1] <= outages[0] + Self.outagesMilliseconds
             && now <= failedAt + Self.memoryMilliseconds
             && now <= outages[1] + Self.outagesMilliseconds
-        return flaps || slowAnswers.count == Self.slowAnswersLimit && now <= slowAnswers[0] + Self.memoryMilliseconds
+        return flaps || lateAnswers.count == Self.lateAnswersLimit && now <= lateAnswers[0] + Self.memoryMilliseconds
     }
 }

@@ -6,8 +6,10 @@ package enum MembershipRule: String, Sendable, CaseIterable {
     case twins
     case wait
     case regrant
-    case dispute
-    case deafness
+    case rows
+    case betterGroup = "better-group"
+    case registryWait = "registry-wait"
+    case padding
     case gather
     case greatestPosition = "greatest-position"
     case formerReplicas = "former-replicas"

@@ -16,12 +16,14 @@ package struct MembershipStatus: Sendable {
 
     private let known: Knowledge
     private let replicas: [Replica]
+    private let planning: PlanningSchedule
 
     private var roster: Roster { known.roster }
     var links: LinkMonitor { known.links }
 
-    init(_ known: Knowledge, _ replicas: [Replica]) {
+    init(_ known: Knowledge, _ replicas: [Replica], _ planning: PlanningSchedule) {
         self.known = known
+        self.planning = planning
         self.replicas = replicas
     }
 
@@ -59,6 +61,9 @@ package struct MembershipStatus: Sendable {
     /// It has been silent for two leases, or has ended.
     package func isLost(_ node: String) -> Bool { links.isLost(node) }
 
+    /// The nodes that answer most others much more slowly than the rest do.
+    package var slowNodes: [String] { links.slowNodes.sorted() }
+
     /// How far its wall clock is ahead of this node's, in milliseconds; nil = it has never answered.
     package func clockAhead(of node: String) -> Int64? { links.clockAhead(of: node) }
 
@@ -85,9 +90,9 @@ package struct MembershipStatus: Sendable {
         return status
     }
 
-    /// How many members a shard has, and whether the map wants more.
+    /// How many members a shard has that stay, and whether the map wants more.
     package func urgency(of shard: Int) -> (members: Int, lacksReplica: Bool) {
-        let members = replicas[shard - 1].view?.members.count ?? 0
+        let members = replicas[shard - 1].view?.members.count { !links.condition(of: $0.node).isLeaving } ?? 0
         return (members, members < roster.owners(of: shard).count)
     }
 
@@ -169,26 +174,26 @@ package struct MembershipStatus: Sendable {
         }.map(\.shard)
     }
 
+    /// This node has started without shards, and the planner may still be giving it its share.
+    package var isAwaitingShards: Bool { planning.isAwaitingShards(known) }
+
     // MARK: Shutdown
 
     /// Another node takes over a shard of this process: as a member, or while it copies. A node that the map wants has
     /// a moment to begin its copy.
     package var isHandoverPending: Bool {
-        let changedAt = replicas.reduce(known.leavingSince ?? .zero) { max($0, $1.learnedAt) }
+        let changedAt = replicas.reduce(known.drain?.lowerBound ?? .zero) { max($0, $1.learnedAt) }
         return replicas.contains { replica in
             guard replica.member != nil, let view = replica.view else { return false }
             let wanted = known.now < changedAt + 2 * known.times.lease ? roster.owners(of: replica.shard) : []
-            return (view.replicas.map(\.node) + wanted).contains(where: isStaying)
+            return (view.replicas.map(\.node) + wanted).contains(where: known.isStaying)
+                || ViewRules(replica, known).awaitsSuccessor(in: view)
         }
     }
 
     /// The shards of which this process is a member, and no other one that stays.
     package var lastHeldShards: [Int] {
-        replicas.filter { $0.member != nil && $0.view?.members.map(\.node).contains(where: isStaying) != true }
+        replicas.filter { $0.member != nil && $0.view?.members.map(\.node).contains(where: known.isStaying) != true }
             .map(\.shard)
-    }
-
-    private func isStaying(_ name: String) -> Bool {
-        name != known.node && links.isInContact(name) && !links.condition(of: name).isLeaving
     }
 }

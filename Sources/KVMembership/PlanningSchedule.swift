@@ -9,6 +9,9 @@ package struct PlanningRound: Sendable {
     /// The node may write a map. Otherwise it only watches whether another node does.
     package let mayWrite: Bool
     fileprivate let situation: PlanningSchedule.Situation
+
+    /// Some node is nearly full, so the plan depends on the sizes of the shards even if it would move none otherwise.
+    package var needsSizes: Bool { !situation.nearlyFull.isEmpty }
 }
 
 /// Decides when a node of a planned cluster runs the planner, and what it tells it of the other nodes.
@@ -16,20 +19,13 @@ package struct PlanningRound: Sendable {
 /// The primary of shard 1 plans. The next two primaries step in when a plan stays undone. Rivals do no harm, because
 /// the map changes by compare-and-set.
 struct PlanningSchedule: Sendable {
-    /// A time in which a node did not answer. It goes on through short returns, so a node that flaps is replaced too.
-    private struct Absence {
-        let since: MonotonicTime
-        /// The node has been absent for two leases or more.
-        var isLong = false
-        /// Nil = the node is silent now.
-        var returnedAt: MonotonicTime?
-    }
-
-    /// All that decides a plan, apart from the nodes' memory.
+    /// All that decides a plan, apart from the sizes of the shards.
     fileprivate struct Situation: Equatable {
         let revision: UInt64
         let change: UInt64
         let conditions: [String: Planner.Condition]
+        /// How full these nodes are, in steps of five percent.
+        let nearlyFull: [String: Int]
         let isPaused: Bool
         let turn: Int
     }
@@ -38,13 +34,15 @@ struct PlanningSchedule: Sendable {
 
     /// The time between two rounds: a lease, and up to ten where many shards make a plan expensive.
     private let period: UInt64
-    private var absences: [String: Absence] = [:]
+    private var history: NodeHistory
     /// A map has named this process's node.
     private var wasMapped = false
     /// When the next round is due; `max` while one runs.
     private var roundAt: MonotonicTime
-    /// That of the last round, if it had nothing to do.
-    private var settled: Situation?
+    /// That of the last round, if it had nothing to do, and until when that counts.
+    private var settled: (situation: Situation, until: MonotonicTime)?
+    /// The nodes that were about to end at the last tick.
+    private var draining: [String] = []
     /// The map that this node has wanted to change, and since when.
     private var undone: (epoch: UInt64, since: MonotonicTime)?
     /// This node is the first of the planners, so it reports what their plans leave undone.
@@ -53,23 +51,18 @@ struct PlanningSchedule: Sendable {
     init(shardCount: Int, times: ReplicationTimes, now: MonotonicTime) {
         period = times.lease * UInt64(min(10, 1 + shardCount / 1024))
         roundAt = now + times.lease
+        history = NodeHistory(restMilliseconds: 3 * period)
     }
 
-    mutating func noteAbsences(_ known: Knowledge) {
-        guard let policy = known.roster.policy else { return (absences, isFirstPlanner) = ([:], false) }
-        let now = known.now
-        for name in known.links.calledNodes {
-            if known.links.isSilent(name) {
-                var absence = absences[name] ?? Absence(since: now)
-                absence.isLong = absence.isLong || now >= absence.since + 2 * known.times.lease
-                absence.returnedAt = nil
-                absences[name] = absence
-            } else if var absence = absences[name], known.links.isInContact(name) {
-                let returnedAt = absence.returnedAt ?? now
-                absence.returnedAt = returnedAt
-                absences[name] = absence.isLong && now < returnedAt + policy.steadyAfterMilliseconds ? absence : nil
-            }
-        }
+    func isAwaitingShards(_ known: Knowledge) -> Bool { history.isAwaitingShards(known) }
+
+    /// Call it at each tick, with the numbers that `begin` takes.
+    mutating func observe(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) {
+        history.observe(known, replicas, revision: revision, change: change)
+        guard known.roster.policy != nil else { return isFirstPlanner = false }
+        // A node that is about to end cannot wait for the next round.
+        let names = known.links.calledNodes.filter { known.links.condition(of: $0).isLeaving }
+        if exchange(&draining, with: names) != names, roundAt != .max { roundAt = known.now }
     }
 
     /// Nil = no round is due. Otherwise the caller runs it, and calls `end`.
@@ -79,23 +72,28 @@ struct PlanningSchedule: Sendable {
     mutating func begin(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) -> PlanningRound? {
         let roster = known.roster
         guard let policy = roster.policy, roster.incarnation > 0, known.now >= roundAt else { return nil }
-        roundAt = known.now + period
+        roundAt = known.now + pause
         wasMapped = wasMapped || roster.isInMap(known.node)
         // A node that the others have given up is cut off from them. They take it back when they hear it.
         guard roster.isInMap(known.node) || !wasMapped, let turn = Self.turn(known, replicas) else {
             (isFirstPlanner, settled, undone) = (false, nil, nil)
             return nil
         }
-        var conditions = [known.node: Planner.Condition.steady]
-        for name in known.links.calledNodes { conditions[name] = condition(of: name, policy, known) }
+        var (conditions, nearlyFull) = ([String: Planner.Condition](), [String: Int]())
+        for name in [known.node] + known.links.calledNodes {
+            conditions[name] = history.condition(of: name, policy, known)
+            let percent = known.capacity(of: name).memoryPercent
+            if known.reaches(name), percent >= Planner.Fill.limit { nearlyFull[name] = percent / 5 }
+        }
         let situation = Situation(
             revision: revision,
             change: change,
             conditions: conditions,
+            nearlyFull: nearlyFull,
             isPaused: known.wall.milliseconds < policy.pausedUntilMilliseconds,
             turn: turn
         )
-        if situation == settled { return nil }
+        if let settled, settled.situation == situation, known.now < settled.until { return nil }
         roundAt = .max
         let planner = Planner(
             policy: policy,
@@ -112,10 +110,9 @@ struct PlanningSchedule: Sendable {
 
     /// - Parameter wantsChange: the plan had a next map, written or not.
     mutating func end(_ round: PlanningRound, wantsChange: Bool, _ known: Knowledge) {
-        // Memory changes without notice, so a plan that it has stopped is tried again.
-        let lacksMemory = !wantsChange && round.planner.memory != nil
-        roundAt = known.now + (lacksMemory ? 10 * known.times.lease : period)
-        settled = wantsChange || lacksMemory ? nil : round.situation
+        roundAt = known.now + (wantsChange ? period / 4 : pause)
+        // Sizes change without notice, so a plan that depends on them is made again after a while.
+        settled = wantsChange ? nil : (round.situation, round.planner.memory == nil ? .max : known.now + 10 * period)
         isFirstPlanner = round.situation.turn == 0 && known.roster.policy != nil
         if !wantsChange {
             undone = nil
@@ -124,17 +121,11 @@ struct PlanningSchedule: Sendable {
         }
     }
 
-    private func condition(of name: String, _ policy: ClusterPolicy, _ known: Knowledge) -> Planner.Condition {
-        let (absence, links) = (absences[name], known.links)
-        if links.isInContact(name) {
-            return absence == nil && !links.condition(of: name).isLeaving ? .steady : .returned
-        }
-        guard let absence, absence.isLong, links.isSilent(name) else { return .silent }
-        return known.now.milliseconds(since: absence.since) >= policy.replaceAfterMilliseconds ? .overdue : .silent
-    }
+    /// The next moves follow soon after the copies of the last ones.
+    private var pause: UInt64 { history.isMoving ? period / 4 : period }
 
     /// This node's place among the planners; nil = it is none. The primaries come first, by their shards, and then the
-    /// other nodes. Silent ones do not count.
+    /// other nodes. Those that are silent or about to end do not count.
     private static func turn(_ known: Knowledge, _ replicas: [Replica]) -> Int? {
         guard !known.isLeaving, !known.roster.isReplaced else { return nil }
         let primaries = replicas.lazy.compactMap { $0.view?.primary?.node }
@@ -142,7 +133,7 @@ struct PlanningSchedule: Sendable {
         for names in [AnySequence(primaries), AnySequence(known.roster.registrations.keys.sorted())] {
             for name in names {
                 if name == known.node { return before.count }
-                if known.links.isInContact(name) { before.insert(name) }
+                if known.isStaying(name) { before.insert(name) }
                 if before.count == plannerCount { return nil }
             }
         }

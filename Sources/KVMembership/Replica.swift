@@ -51,11 +51,15 @@ struct Replica: Sendable {
 
         var progress = Progress.waiting(until: .zero)
         var failedAttempts = 0
+        /// Those of them for which the source was ready.
+        var faults = 0
     }
 
     struct Member: Sendable {
         let since: MonotonicTime
         var duty = Duty.follower
+        /// Since when the present view has had a down link inside; nil = it has none.
+        var splitSince: MonotonicTime?
     }
 
     enum Duty: Sendable {
@@ -189,6 +193,12 @@ struct Replica: Sendable {
         if member == nil { role = .member(Member(since: known.now)) }
         let duty = duty(isFirst: next.primary == mine, beginsStream: beginsStream, in: next, known)
         member?.duty = duty
+        member?.splitSince = nil
+    }
+
+    mutating func noteSplit(_ isSplit: Bool, now: MonotonicTime) {
+        let since = isSplit ? member?.splitSince ?? now : nil
+        member?.splitSince = since
     }
 
     /// The registry has the same view under a newer revision.

@@ -38,6 +38,8 @@ package struct ReplicationCoordinator: Sendable {
     /// The bytes of views in one question for positions.
     private static let maxQuestionBytes = 32 << 10
     private static let retryMilliseconds: UInt64 = 100
+    /// A copy that has failed so often does not count as progress.
+    private static let maxCopyFaults = 8
 
     private let lookUpCopy: CopyLookup
     private let inheritedSince: UInt64?
@@ -59,6 +61,8 @@ package struct ReplicationCoordinator: Sendable {
     private var nodesInViews: (change: UInt64, names: Set<String>) = (0, [])
     /// For each shard, what the node was last told.
     private var published: [(publication: Publication?, leaseEnd: MonotonicTime)]
+    /// R8: the nodes that this member's groups leave out, for each shard that has any. They get no grant.
+    private var leftOut: [Int: Set<String>] = [:]
     private var copying: Set<Int> = []
     private var lastCopyID: UInt64 = 0
     private var findEndedAt = MonotonicTime.zero
@@ -87,7 +91,7 @@ package struct ReplicationCoordinator: Sendable {
         published = Array(repeating: (nil, .zero), count: shardCount)
     }
 
-    package var status: MembershipStatus { MembershipStatus(known, replicas) }
+    package var status: MembershipStatus { MembershipStatus(known, replicas, planning) }
 
     /// The node has all that its processes had from this incarnation on; nil = this one has not registered yet.
     package var intactSince: UInt64? {
@@ -98,6 +102,7 @@ package struct ReplicationCoordinator: Sendable {
         known.links.advance(to: now)
         known.wall = wall
         take(input)
+        refreshLinks()
         while case let shards = queue.takeMarked(), !shards.isEmpty {
             for shard in shards { reconcile(shard) }
         }
@@ -146,13 +151,23 @@ package struct ReplicationCoordinator: Sendable {
         queue.mark(replicas.lazy.filter { $0.view?.replica(name) != nil }.map(\.shard))
     }
 
+    private mutating func refreshLinks() {
+        for link in known.links.refresh(known.roster) {
+            let ends = [link.first, link.second].filter { $0 != known.node }
+            queue.mark(
+                replicas.lazy.filter { replica in ends.allSatisfy { replica.view?.replica($0) != nil } }.map(\.shard)
+            )
+        }
+    }
+
     private mutating func take(_ input: ReplicationInput) {
         let now = now
         switch input {
         case .registry(let entries): for entry in entries { take(entry) }
         case .level(let isDurable): if exchange(&known.isDurable, with: isDurable) != isDurable { markAll() }
         case .replaced(let result): proposalsEnded(result)
-        case .tick: tick()
+        case .registryAnswered: known.registry.answered(now: now)
+        case .tick(let memoryPercent): tick(memoryPercent: memoryPercent)
         case .heartbeat(let request): emit(.answerHeartbeat(answer(request)))
         case .heartbeatEnded(let name, let sentAt, .success(let answer)): take(answer, from: name, sentAt: sentAt)
         case .heartbeatEnded(let name, let sentAt, .failure(let error)):
@@ -173,8 +188,8 @@ package struct ReplicationCoordinator: Sendable {
         case .handedOver(let shard, let view): update(shard) { $0.completeHandover(in: view) }
         case .positionsWanted(let request): emit(.answerPositions(answer(request)))
         case .positions(let name, let request, let response): take(response, to: request, from: name)
-        case .unanswered(let name): if known.links.storeTimedOut(name) { markShards(of: name) }
-        case .answered(let name): if known.links.storeSucceeded(name) { markShards(of: name) }
+        case .unanswered(let name): known.links.storeTimedOut(name)
+        case .answered(let name): known.links.storeSucceeded(name)
         case .disk(let condition):
             known.disk = condition
             markAll()
@@ -194,23 +209,26 @@ package struct ReplicationCoordinator: Sendable {
         case .raiseView(let shard, let above):
             let highest = max(self[shard].primary?.raiseAbove ?? 0, above)
             update(shard) { $0.primary?.raiseAbove = highest }
-        case .leave:
-            known.leavingSince = now
+        case .leave(let deadline):
+            known.drain = now...max(now, deadline)
             markAll()
         case .recover(let request): emit(.answerRecover(answer(request)))
         }
     }
 
-    private mutating func tick() {
+    private mutating func tick(memoryPercent: Int) {
         if nodesInViews.change != changeCount {
             let named = replicas.lazy.compactMap(\.view).flatMap { $0.replicas + $0.former.map(\.replica) }
             nodesInViews = (changeCount, Set(named.map(\.node)))
         }
         let (roster, names) = (known.roster, nodesInViews.names)
-        let (changed, events) = known.links.tick(roster, isInView: names.contains)
-        for name in changed { markShards(of: name) }
-        output.actions += events.map { .report($0) }
-        planning.noteAbsences(known)
+        output.actions += known.links.tick(roster, isInView: names.contains).map { .report($0) }
+        known.capacity = LinkMonitor.Capacity(
+            diskFails: !known.disk.works,
+            isCopying: copying.contains { self[$0].joiner?.faults ?? 0 < Self.maxCopyFaults },
+            memoryPercent: memoryPercent
+        )
+        planning.observe(known, replicas, revision: registryRevision, change: changeCount)
         let due = queue.tick(now: now)
         visitPrimaries()
         findEnded(in: due + queue.changing)
@@ -370,11 +388,14 @@ package struct ReplicationCoordinator: Sendable {
             wallMilliseconds: known.wall.milliseconds,
             hasRoom: true
         )
-        response.isLeaving = known.isLeaving
+        (response.isLeaving, response.padding) = (known.isLeaving, request.padding)
+        (response.diskFails, response.isCopying) = (known.capacity.diskFails, known.capacity.isCopying)
+        response.memoryPercent = known.capacity.memoryPercent
         // Keep no state for unknown nodes.
         guard roster.incarnation > 0, known.links.isKnown(request.node) else { return response }
         if known.links.heartbeatReceived(request) { markShards(of: request.node) }
-        response.troubled = known.links.troubledNodes(roster)
+        let row = known.links.row
+        (response.down, response.late, response.slow) = (row.down, row.late, row.slow)
         // No grant for a replica that may not know who the others are.
         let knownChange = request.knownProcess == roster.process ? request.knownChange : 0
         guard request.knownProcess == roster.process, knownChange >= changeCount else {
@@ -383,7 +404,8 @@ package struct ReplicationCoordinator: Sendable {
         }
         // R8: none for a process that is about to be dropped either.
         response.isGranted =
-            !proposals.dropsFromAnyShard(request.node) && !known.links.isSilent(request.node)
+            !proposals.dropsFromAnyShard(request.node) && known.links.deservesGrant(request.node)
+            && !leftOut.values.contains { $0.contains(request.node) }
             && request.incarnation >= roster.incarnation(of: request.node)
         if response.isGranted { known.grants.give(to: request.process, now: now) }
         return response
@@ -417,6 +439,7 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     private mutating func reconcile(_ shard: Int) {
+        noteSplit(shard)
         if known.roster.incarnation > 0, known.roster.map != nil, isReadable(shard) {
             settleCopy(shard)
             recoverIfNeeded(shard)
@@ -432,6 +455,14 @@ package struct ReplicationCoordinator: Sendable {
             }
         }
         publish(shard)
+    }
+
+    /// R8: follows the down links inside the shard's view.
+    private mutating func noteSplit(_ shard: Int) {
+        let (split, now) = (rules(for: shard).split, now)
+        leftOut[shard] = split?.leftOut
+        self[shard].noteSplit(split != nil, now: now)
+        if split?.waitLeases ?? 0 > 0, known.registry.ask(now: now) { emit(.readRegistry) }
     }
 
     private mutating func publish(_ shard: Int) {
@@ -478,6 +509,7 @@ package struct ReplicationCoordinator: Sendable {
         case .success: if proposals.hasFailed { emit(.report(.registryBack)) }
         case .failure(let error):
             if !proposals.hasFailed { emit(.report(.registryFailed(error.message))) }
+            known.registry.failed()
             emit(.readRegistry)
         }
         let now = now
@@ -635,6 +667,7 @@ package struct ReplicationCoordinator: Sendable {
             let retryAt = now + (isEarly ? Self.retryMilliseconds / 10 : Self.retryMilliseconds)
             joiner.progress = error.reason == .memoryFull ? .outOfMemory : .waiting(until: retryAt)
             joiner.failedAttempts += 1
+            if !isEarly { joiner.faults += 1 }
             if joiner.failedAttempts.nonzeroBitCount == 1, !isEarly || joiner.failedAttempts > 8 {
                 emit(.report(.copyFailed(shard: shard, source: source, error)))
             }

@@ -7,12 +7,14 @@ package import KVWire
 package enum ReplicationInput: Sendable {
     /// What the registry holds, or what changed in it.
     case registry([RegistryEntry])
+    /// The registry has answered a read.
+    case registryAnswered
     /// Whether the cluster's durability level is `durable`.
     case level(isDurable: Bool)
     /// The outcome of the proposed changes.
     case replaced(Result<[RegistryOutcome], RegistryError>)
-    /// Time has passed: expected about every 50 ms.
-    case tick
+    /// Time has passed: expected about every 50 ms. It tells how full the node's memory for records is.
+    case tick(memoryPercent: Int)
     /// Another node asks for a grant; answered by an action of the same step.
     case heartbeat(HeartbeatRequest)
     /// The outcome of this node's own heartbeat, and when it was sent.
@@ -46,8 +48,8 @@ package enum ReplicationInput: Sendable {
     case setAside(shard: Int)
     /// The shard needs a view whose number is above this one. Only the primary acts on it.
     case raiseView(shard: Int, above: UInt64)
-    /// The process is about to end.
-    case leave
+    /// The process is about to end, at this time at the latest.
+    case leave(by: MonotonicTime)
     /// An operator's `shardkv recover`; answered by an action of the same step.
     case recover(RecoverRequest)
 }

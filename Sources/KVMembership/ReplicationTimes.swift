@@ -7,12 +7,14 @@ package struct ReplicationTimes: Sendable {
     package var held: UInt64 { lease * 94 / 100 }
     /// Between two requests for a grant.
     package var heartbeat: UInt64 { lease / 5 }
-    /// A node that has not answered for so long is silent.
+    /// A link is down when a request has had no answer for so long.
     package var silence: UInt64 { lease / 2 }
-    /// A node that answers, but whose own heartbeats have not arrived for so long, is silent too.
-    package var muteness: UInt64 { 3 * lease / 2 }
-    /// A node that hears less than half of the others lets them act first.
+    /// The other links of one fault go down within this time of the first.
+    package var spread: UInt64 { 2 * heartbeat }
+    /// A node that is cut off is dropped within this time. A link counts as late for as long.
     package var isolation: UInt64 { 3 * lease }
+    /// How long a node counts as slow after it was last found so.
+    package var slowness: UInt64 { 10 * lease }
     /// How long a view must have lasted before its primary hands over to a node that the map prefers.
     package var settling: UInt64 { 3 * lease }
     /// How long a replica may take to flush a durable write.
@@ -44,8 +46,6 @@ package struct ReplicationTimes: Sendable {
         precondition(lease >= 100, "a lease is longer than what a busy machine takes to run a thread")
         precondition(silence >= 2 * heartbeat, "one lost heartbeat is no silence")
         precondition(held < lease, "the holder stops before the grant is over")
-        precondition(muteness > 2 * silence + heartbeat, "a node that waits for lost answers is not mute")
         precondition(diskHang < flush, "a replica whose disk hangs leaves before it is dropped")
-        precondition(isolation > muteness, "the larger side of a partition acts first")
     }
 }

@@ -123,11 +123,13 @@ struct ViewRules {
             guard roster.hasEnded(earlier.process) else { return .wait }
             next.members.removeAll { $0 == earlier }
         }
-        // R8: only a member that hears this node grants. Another one would drop it again.
+        // R8: it must form a group with the members, or they would drop it again.
         let isWelcome = next.members.allSatisfy {
             !roster.isOver($0) && links.isInContact($0.node) && known.grants.isGranted(by: $0.node, at: known.now)
         }
-        guard isWelcome, !next.members.isEmpty else { return .wait }
+        guard isWelcome, !next.members.isEmpty, links.matrix.connects(node, to: next.members.map(\.node)) else {
+            return .wait
+        }
         next.joining.removeAll { $0.node == node }
         next.joining.append(mine)
         return .change(next)
@@ -178,6 +180,7 @@ struct ViewRules {
                 next.members.removeAll { $0.node == node }
             }
         }
+        if awaitsSuccessor(in: next) { waits = true }
         var isDue = isInDoubt  // Even the same replicas supersede a proposal whose outcome is unknown.
         if let primary = replica.primary {
             if primary.raiseAbove >= view.number { (next.number, isDue) = (primary.raiseAbove + 1, true) }
@@ -190,26 +193,47 @@ struct ViewRules {
         return isDue || next != unchanged ? .change(next) : waits ? .wait : .stay
     }
 
-    /// R8: wait, then drop.
-    /// - Returns: whether a faulty replica has to stay for now.
+    /// R8: the other replicas that this member's group leaves out, and for how many leases it lets a better group act
+    /// first. Nil = the view has no down link inside.
+    var split: (leftOut: Set<String>, waitLeases: Int)? {
+        guard !links.matrix.down.isEmpty, replica.member != nil, let view = replica.view else { return nil }
+        let isRunning = { (other: ShardView.Replica) in other.node == node || !roster.isOver(other) }
+        let members = view.members.filter(isRunning).map(\.node)
+        let choice = links.matrix.choose(for: node, among: members)
+        let joiners = view.joining.filter { isRunning($0) && !links.matrix.connects($0.node, to: choice.kept) }
+        let leftOut = Set(members).subtracting(choice.kept).union(joiners.map(\.node))
+        // A better group whose heartbeats arrive certainly lives, and may only lack the registry.
+        let patience = !known.keeps(.betterGroup) ? 0 : leftOut.contains(where: links.isHeard) ? 10 : 1
+        return leftOut.isEmpty ? nil : (leftOut, patience * choice.waitLeases)
+    }
+
+    /// Drops the replicas whose processes are over, and those that this member's group leaves out.
+    /// - Returns: whether one of them has to stay for now.
     private func dropFaultyReplicas(from next: inout ShardView) -> Bool {
-        var waits = false
-        func drops(_ other: ShardView.Replica, if isDue: () -> Bool) -> Bool {
-            guard other.node != node, roster.isOver(other) || links.isSilent(other.node) else { return false }
-            if isDue() { return true }
-            waits = true
+        let isOver = { (other: ShardView.Replica) in other.node != node && roster.isOver(other) }
+        next.members.removeAll { isOver($0) && !mayRead($0) }
+        next.joining.removeAll(where: isOver)
+        guard let (leftOut, waitLeases) = split else { return next.members.contains(where: isOver) }
+        guard let since = replica.member?.splitSince, hasWaited(leases: waitLeases, since: since) else { return true }
+        // An older row may lack a part of the same fault.
+        let knownAt = known.keeps(.wait) ? since + known.times.spread : since
+        let isInformed = next.members.allSatisfy { member in
+            if leftOut.contains(member.node) { return !mayRead(member) }
+            return member.node == node || isOver(member) || links.hasAnswered(member.node, since: knownAt)
+        }
+        guard known.now >= knownAt, isInformed else { return true }
+        next.members.removeAll { leftOut.contains($0.node) }
+        next.joining.removeAll { leftOut.contains($0.node) }
+        return next.members.contains(where: isOver)
+    }
+
+    /// The wait runs only while the registry answers. Otherwise all waits would end in an outage, and chance would win.
+    private func hasWaited(leases: Int, since: MonotonicTime) -> Bool {
+        if leases == 0 { return true }
+        guard let contact = known.keeps(.registryWait) ? known.registry.since(now: known.now) : since else {
             return false
         }
-        next.members.removeAll { member in
-            drops(member) {
-                !mayRead(member)
-                    && (roster.isOver(member) || links.blames(member, learnedAt: replica.learnedAt, roster))
-            }
-        }
-        next.joining.removeAll { joiner in
-            drops(joiner) { roster.isOver(joiner) || !links.mayBeNew(joiner, learnedAt: replica.learnedAt) }
-        }
-        return waits
+        return known.now >= max(since, contact) + UInt64(leases) * known.times.lease
     }
 
     /// Only this node's own grants count: it became a member after all replicas had taken on a view that names it (S9),
@@ -219,19 +243,32 @@ struct ViewRules {
     }
 
     private func isReplaced(in view: ShardView) -> Bool {
-        guard view.members.count > 1 else { return false }
+        guard view.members.count > 1, !awaitsSuccessor(in: view) else { return false }
         // A process that ends need not wait for a node that is away.
         return owners.allSatisfy { $0 == node || view.member($0) != nil } || known.isLeaving && view.joining.isEmpty
     }
 
+    /// This process is about to end, and the shard would fall below its minimum without it. Another node could take its
+    /// place, and has three leases to begin with that.
+    func awaitsSuccessor(in view: ShardView) -> Bool {
+        guard let drain = known.drain, known.now + known.times.lease < drain.upperBound,
+            known.now < max(drain.lowerBound, replica.learnedAt) + 3 * known.times.lease,
+            view.members.count(where: { known.isStaying($0.node) }) < view.minMembers
+        else { return false }
+        let candidates = roster.policy.map { Set(links.calledNodes).subtracting($0.removed) } ?? Set(owners)
+        return candidates.contains { known.isStaying($0) && view.member($0) == nil }
+    }
+
     private func leavesForDisk(_ view: ShardView) -> Bool { replica.hasFailedDisk && known.mayLeaveForDisk(node, view) }
 
-    /// The members in the map's order, if this node is the primary and should hand over to the first of them now (S7).
+    /// The members in the map's order with the slow ones last, if this node is the primary and should hand over to the
+    /// first of them now (S7).
     var preferredOrder: [ShardView.Replica]? {
         guard replica.primary != nil, known.now >= replica.learnedAt + known.times.settling, let view = replica.view,
-            owners.first != node, !known.isLeaving
+            owners.first != node || links.slowNodes.contains(node), !known.isLeaving
         else { return nil }
-        let members = owners.compactMap(view.member)
+        let order = owners.filter { !links.slowNodes.contains($0) } + owners.filter(links.slowNodes.contains)
+        let members = order.compactMap(view.member)
         guard members.count == view.members.count, members[0].node != node else { return nil }
         // The next primary needs an answer from every replica.
         let areWell = replica.others(than: node).allSatisfy { other in

@@ -66,9 +66,29 @@ extension Node {
 
     /// From 90 % of the limit on.
     private var memoryProblem: Problem? {
-        guard pool.limitBytes > 0 else { return nil }
-        let percent = Int(100 * Double(pool.allocatedBytes) / Double(pool.limitBytes))
-        return percent < 90 ? nil : .memoryFull(at: name, percent: percent, isFull: !hasRoom)
+        let percent = memoryPercent
+        guard percent >= 90 else { return nil }
+        return .memoryFull(at: name, percent: percent, isFull: !hasRoom, cause: oversizedShard)
+    }
+
+    /// The shard that has over a quarter of this node's records, and several times as much as most other shards have.
+    private var oversizedShard: (shard: Int, percent: Int)? {
+        let sizes = withStores {
+            (1...shardCount).compactMap { shard in
+                table.store(shard).map { store in
+                    let statistics = store.takeUnretainedValue().statistics
+                    return (
+                        shard: shard,
+                        bytes: Planner.Memory.bytes(keys: statistics.liveCount, bytes: statistics.liveBytes)
+                    )
+                }
+            }
+        }.sorted { $0.bytes > $1.bytes }
+        let total = sizes.reduce(0) { $0 + $1.bytes }
+        guard shardCount > 1, let largest = sizes.first, 4 * largest.bytes > total,
+            sizes.count == 1 || largest.bytes > 4 * sizes[sizes.count / 2].bytes
+        else { return nil }
+        return (largest.shard, 100 * largest.bytes / total)
     }
 
     /// Replaces the problems that one part of the process has found.

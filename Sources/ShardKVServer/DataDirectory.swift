@@ -110,8 +110,8 @@ struct DataDirectory: Sendable {
     /// Writes the rest.
     /// - Throws: that something is missing on the disk.
     func close() throws(ShutdownFailure) {
-        do { try log.close() } catch { throw ShutdownFailure(reason: "\(error)") }
-        if let reason = log.state.reason { throw ShutdownFailure(reason: reason) }
+        do { try log.close() } catch { throw .diskLacksRecords(reason: "\(error)") }
+        if let reason = log.state.reason { throw .diskLacksRecords(reason: reason) }
     }
 }
 

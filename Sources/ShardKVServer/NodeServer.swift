@@ -317,11 +317,11 @@ package final class NodeServer: Sendable {
     // MARK: Running
 
     /// Serves until a signal or another process of the same node ends it.
-    /// - Throws: that the disk lacks records at the end.
+    /// - Throws: that the disk lacks records at the end, or that records have ended with this process.
     package func run(_ signals: ServerSignals) async throws(ShutdownFailure) {
         signals.beginServing()
         let manager = ServiceManager()
-        await withTaskGroup(of: Void.self) { group in
+        let lastCopies = await withTaskGroup(of: Void.self) { group in
             group.addTask {
                 let memory = MemoryFollower(self.configuration.memory)
                 await self.repeatEvery(Self.tickMilliseconds) {
@@ -349,12 +349,13 @@ package final class NodeServer: Sendable {
             group.addTask { await manager?.announceReadiness { self.node.readiness.obstacles } }
             await waitForEnd(signals)
             manager?.announceEnd()
-            await drain()
-            group.cancelAll()
+            defer { group.cancelAll() }
+            return await drain()
         }
         server.shutDown()
         node.noteCleanStop()
         try data?.close()
+        if data == nil, !lastCopies.isEmpty { throw .lastCopyLost(shards: lastCopies) }
         logger.info("ended")
     }
 
@@ -411,12 +412,13 @@ package final class NodeServer: Sendable {
     }
 
     /// The node leaves its shards while others have them; only then clients are sent away.
-    private func drain() async {
+    /// - Returns: the shards with records that no other node has taken over.
+    private func drain() async -> [Int] {
         logger.info("draining")
         // A map that was changed just now may give the node's shards to others.
         await followFile()
         if let snapshot = try? await membership.registry.read() { take(snapshot) }
-        node.beginDraining()
+        node.beginDraining(milliseconds: UInt64(configuration.drainTimeout / .milliseconds(1)))
         server.setServing(false)
         let deadline = ContinuousClock.now + configuration.drainTimeout
         while node.isHandoverPending, ContinuousClock.now < deadline { await Self.pause(10) }
@@ -433,6 +435,7 @@ package final class NodeServer: Sendable {
                 farewell = ContinuousClock.now + .milliseconds(Self.farewellMilliseconds)
             }
         }
+        return node.lastCopies
     }
 
     // MARK: The shard map's file

@@ -1050,10 +1050,14 @@ struct  Kv__PeerStatus
    * The registry knows that its process has ended, or its machine refuses connections to its port.
    */
   protobuf_c_boolean ended;
+  /*
+   * The link to it has been down for a lease: heartbeats or Stores get no answer. Shards keep only one of its ends.
+   */
+  protobuf_c_boolean down;
 };
 #define KV__PEER_STATUS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__peer_status__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0 }
 
 
 /*
@@ -1447,13 +1451,13 @@ struct  Kv__HeartbeatRequest
    */
   uint64_t wall_ms;
   /*
-   * The recipient's answers do not reach the sender.
+   * Makes the request larger than a packet, to find a link that loses only large ones. The answer has as much.
    */
-  protobuf_c_boolean unanswered;
+  ProtobufCBinaryData padding;
 };
 #define KV__HEARTBEAT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_request__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, {0,NULL} }
 
 
 struct  Kv__HeartbeatResponse
@@ -1482,14 +1486,38 @@ struct  Kv__HeartbeatResponse
    */
   protobuf_c_boolean leaving;
   /*
-   * The nodes that have failed to answer this one in the last seconds.
+   * This node's row of the link matrix: the nodes that do not answer it, and those that have lately answered late.
    */
-  size_t n_troubled;
-  char **troubled;
+  size_t n_down;
+  char **down;
+  size_t n_late;
+  char **late;
+  /*
+   * The nodes that answer it much more slowly than the others do.
+   */
+  size_t n_slow;
+  char **slow;
+  ProtobufCBinaryData padding;
+  /*
+   * How long its disk has lately taken to flush durable writes.
+   */
+  uint32_t flush_ms;
+  /*
+   * Its disk takes no records.
+   */
+  protobuf_c_boolean disk_fails;
+  /*
+   * It copies a shard, and gets on with that.
+   */
+  protobuf_c_boolean copying;
+  /*
+   * How full its share of memory for records is; 0 if it has no limit.
+   */
+  uint32_t memory_percent;
 };
 #define KV__HEARTBEAT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_response__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0, 0,NULL }
+    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0 }
 
 
 /*

@@ -14,7 +14,7 @@ extension Node {
     @discardableResult
     package func flushLog() -> Bool {
         guard let log else { return false }
-        log.flush(now: environment.now)
+        log.flush { environment.now }
         let reason = log.records.state.reason
         if log.isReported.exchange(reason != nil, ordering: .relaxed) != (reason != nil) {
             report(reason.map { .diskFails($0) } ?? .diskWell)

@@ -23,6 +23,8 @@ final class NodeLog: Sendable {
         var isFlushWanted = false
         /// For how long durable writes have waited without the end of a flush, in milliseconds.
         var waited: UInt64 = 0
+        /// A moving average of the flushes for durable writes, in milliseconds, and when the last one ended.
+        var flushTime = (milliseconds: 0.0, at: MonotonicTime.zero)
         /// The checkpoints that have begun.
         var checkpointCount = 0
         /// The checkpoint that writes all deadlines anew, because the wall clock was set.
@@ -96,7 +98,8 @@ final class NodeLog: Sendable {
     }
 
     /// Flushes, and runs the callbacks that waited for it.
-    func flush(now: MonotonicTime) {
+    func flush(clock: () -> MonotonicTime) {
+        let now = clock()
         let number = state.withLock { state in
             state.flushCount += 1
             state.isFlushWanted = false
@@ -105,6 +108,7 @@ final class NodeLog: Sendable {
         let isFlushed = records.flush(now: now.milliseconds)
         let isDurable = isFlushed && !records.hasGap
         if records.state == .healthy { completeAt.store(now, ordering: .relaxed) }
+        let end = clock()
         let barriers = state.withLock { state in
             state.failureCount = isFlushed ? 0 : state.failureCount + 1
             guard isFlushed || state.failureCount >= Self.maxFailures else { return [Barrier]() }
@@ -112,9 +116,17 @@ final class NodeLog: Sendable {
             let isOver = { (barrier: Barrier) in barrier.flushCount < number }
             let barriers = state.barriers.filter(isOver)
             state.barriers.removeAll(where: isOver)
+            if barriers.contains(where: \.isForWrite) {
+                state.flushTime = ((3 * state.flushTime.milliseconds + Double(end.milliseconds(since: now))) / 4, end)
+            }
             return barriers
         }
         for barrier in barriers { barrier.completion(isDurable) }
+    }
+
+    /// How long flushes for durable writes usually take; 0 = there was none in the last seconds.
+    func flushMilliseconds(now: MonotonicTime) -> UInt64 {
+        state.withLock { now > $0.flushTime.at + 2000 ? 0 : UInt64($0.flushTime.milliseconds) }
     }
 
     /// How long the disk has been behind the memory, in milliseconds.

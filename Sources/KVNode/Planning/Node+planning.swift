@@ -23,10 +23,9 @@ extension Node {
         }
         let problems = Problem.of(plan, round.planner.policy)
         @Sendable func end() { endRound(round, wantsChange: plan.map != nil, problems: problems) }
+        let copies = round.mayWrite && plan.moves.contains { $0.to != nil }
+        if round.planner.memory == nil, round.planner.map != nil, copies || round.needsSizes { return measure(round) }
         guard let map = plan.map, round.mayWrite else { return end() }
-        if round.planner.memory == nil, round.planner.map != nil, plan.moves.contains(where: { $0.to != nil }) {
-            return measure(round)
-        }
         let change = RegistryChange(key: "map", expected: round.epoch, value: Array(map.json().utf8))
         environment.replace([change]) { [self] result in
             // The map of a conflict comes with the registry's other changes: a new policy may be among them.

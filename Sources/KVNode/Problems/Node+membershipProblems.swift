@@ -19,6 +19,7 @@ extension Node {
             if let (key, value) = coordinator.unreadableValues.min(by: { $0.key < $1.key }) {
                 problems.append(.registryValueUnreadable(at: name, key: key, value.reason))
             }
+            problems += status.slowNodes.map(Problem.nodeSlow)
             if status.isReplaced { problems.append(.nodeReplaced(name)) }
             return problems + status.exposures.map(Problem.exposed)
                 + (coordinator.isFirstPlanner ? plannerProblems : [])

@@ -28,6 +28,9 @@ extension Node {
         if info.statusInputs.withLock({ $0.isDraining }) { return Readiness(obstacles: ["the node is draining"]) }
         let hasStarted = info.readiness.withLock { $0.hasStarted }
         let (canServe, missing) = membership { ($0.canServe, hasStarted ? [] : $0.shardsToCopy) }
+        if !hasStarted, canServe, missing.isEmpty, membership({ $0.isAwaitingShards }) {
+            return Readiness(obstacles: ["the node is new, and waits until the planner has given it its share"])
+        }
         let now = environment.now
         return info.readiness.withLock { history in
             history.unableSince = canServe ? nil : history.unableSince ?? now

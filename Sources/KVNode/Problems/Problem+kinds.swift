@@ -15,6 +15,7 @@ extension Problem {
         case nodeDown = "node_down"
         case linkDown = "link_down"
         case linkUnstable = "link_unstable"
+        case nodeSlow = "node_slow"
         case hiddenFromCaller = "hidden_from_caller"
         case nodeReplaced = "node_replaced"
 
@@ -358,6 +359,16 @@ extension Problem {
         )
     }
 
+    static func nodeSlow(_ node: String) -> Problem {
+        Problem(
+            .nodeSlow,
+            .warning,
+            nodes: [node],
+            "\(node) answers much more slowly than the other nodes, and all writes of its shards wait for it",
+            remedy: "check its CPU limit, its load, its disk and its network, or replace it"
+        )
+    }
+
     /// Another program answers at a node's address, or TLS fails.
     package static func wrongPeer(at node: String, _ peer: String, _ reason: String, lacksAuthority: Bool) -> Problem {
         Problem(
@@ -443,14 +454,19 @@ extension Problem {
 // MARK: Memory and files
 
 extension Problem {
-    static func memoryFull(at node: String, percent: Int, isFull: Bool) -> Problem {
-        Problem(
+    /// - Parameter cause: a shard that is much larger than the others, and its share of the node's records.
+    static func memoryFull(at node: String, percent: Int, isFull: Bool, cause: (shard: Int, percent: Int)?) -> Problem {
+        let state = "the memory of \(node) is \(percent) % full, \(isFull ? "so" : "and at 100 %") it refuses Sets"
+        return Problem(
             .memoryFull,
             isFull ? .critical : .warning,
             nodes: [node],
-            "the memory of \(node) is \(percent) % full, \(isFull ? "so" : "and at 100 %") it refuses Sets",
-            remedy: "raise --max-memory, or add a node: in a planned cluster just start it, and otherwise run "
-                + "shardkv shardmap add NEW --address HOST:PORT"
+            shards: cause.map { [$0.shard] } ?? [],
+            state + (cause.map { "; shard \($0.shard) has \($0.percent) % of its records" } ?? ""),
+            remedy: cause != nil
+                ? "a shard cannot be split, so spread its keys over more hash tags, or raise --max-memory"
+                : "raise --max-memory, or add a node: in a planned cluster just start it, and otherwise run "
+                    + "shardkv shardmap add NEW --address HOST:PORT"
         )
     }
 

@@ -14,10 +14,14 @@ package enum Ablation: String, Sendable, CaseIterable {
     case wait
     /// R8: a replica that is being dropped goes on getting grants.
     case regrant
-    /// R8: a node drops a member that the other nodes hear as quickly as any other.
-    case dispute
-    /// R8: a node does not tell another one that its answers are missing.
-    case deafness
+    /// R8: a node knows only its own links.
+    case rows
+    /// R8: a member does not let a better group act first.
+    case betterGroup = "better-group"
+    /// R8: the wait for a better group also runs while the registry is away.
+    case registryWait = "registry-wait"
+    /// R8: heartbeats are always small.
+    case padding
     /// R9: a returning replica trusts the entries that it had not committed.
     case tailSuspects = "tail-suspects"
     /// R9: a mark counts though the member has removed newer tombstones.

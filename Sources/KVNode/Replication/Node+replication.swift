@@ -27,7 +27,7 @@ extension Node {
 
     /// Runs the timers. Call it about every 50 ms.
     package func tick() {
-        step(.tick)
+        step(.tick(memoryPercent: memoryPercent))
         tickStreams()
         if !hasRoom { reportFullMemory() }
         budget.tick(now: environment.now)
@@ -66,16 +66,23 @@ extension Node {
     package var isReplaced: Bool { membership { $0.isReplaced } }
 
     /// The node is shutting down: it gives up its replicas where others have the shard. Wait while `isHandoverPending`,
-    /// as long as that is worth it.
-    package func beginDraining() {
+    /// for at most `milliseconds`.
+    package func beginDraining(milliseconds: UInt64 = 10_000) {
         info.statusInputs.withLock { $0.isDraining = true }
-        step(.leave)
+        step(.leave(by: environment.now + milliseconds))
     }
 
     package var isHandoverPending: Bool { membership { $0.isHandoverPending } }
 
     /// The shards that have no member left if this process ends now.
     package var lastHeldShards: [Int] { membership { $0.lastHeldShards } }
+
+    /// Those of them that have records.
+    package var lastCopies: [Int] {
+        lastHeldShards.filter { shard in
+            withStores { table.store(shard)?.takeUnretainedValue().statistics.liveCount ?? 0 > 0 }
+        }
+    }
 
     /// Why the newest map was refused, for the status; empty = it is in force.
     package func setMapError(_ message: String) { info.statusInputs.withLock { $0.mapError = message } }
@@ -126,6 +133,7 @@ extension Node {
         case .answerHeartbeat(var response):
             response.hasRoom = hasRoom
             response.unflushedMilliseconds = log?.unflushed(now: environment.now) ?? 0
+            response.flushMilliseconds = Int(clamping: log?.flushMilliseconds(now: environment.now) ?? 0)
             outcome.heartbeat = response
         case .answerPositions(let response): outcome.positions = response
         case .answerRecover(let response): outcome.recovery = response
@@ -150,7 +158,11 @@ extension Node {
                 self.step(.positions(node: other, request, try? result.get()))
             }
         case .replace(let changes): environment.replace(changes) { self.step(.replaced($0)) }
-        case .readRegistry: environment.readRegistry { self.registryChanged($0) }
+        case .readRegistry:
+            environment.readRegistry {
+                self.registryChanged($0)
+                self.step(.registryAnswered)
+            }
         case .findEnded(let processes):
             environment.findEnded(processes) { ended in
                 if !ended.isEmpty { self.step(.ended(ended)) }
@@ -162,6 +174,11 @@ extension Node {
             setAside(AsideName(shard: shard, view: view, incarnation: incarnation))
         case .host, .eraseCopy, .drop, .publish, .lease, .answerHeartbeat, .answerPositions, .answerRecover: break
         }
+    }
+
+    /// How full the records' share of the memory is; 0 if it has no limit.
+    var memoryPercent: Int {
+        pool.limitBytes == 0 ? 0 : Int(100 * Double(pool.allocatedBytes) / Double(pool.limitBytes))
     }
 
     /// R13: below its memory limit, with something to spare for what is under way.

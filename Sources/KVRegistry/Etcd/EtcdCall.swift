@@ -2,7 +2,8 @@
 ///
 /// The request goes to one member, and at each tick to one more. So a dead member costs one tick. A request that a
 /// member has passed to a dead leader is lost without an error. So the call then asks all members for their Raft terms,
-/// and repeats the request where the term has grown. A slow etcd thus gets one copy for each member, and no more.
+/// and repeats the request where the term has grown, or where a member is back from a silence. A slow etcd thus gets
+/// one copy for each member, and no more.
 struct EtcdCall {
     enum Reply: Sendable {
         case answer(EtcdAnswer)
@@ -32,6 +33,8 @@ struct EtcdCall {
         /// The term in which it last got the request; nil = it gets the request again in any term.
         var term: UInt64?
         var isProbed = false
+        /// A probe has failed since it last got the request, so that copy is probably stuck too.
+        var wasAway = false
         var failure = "no answer"
     }
 
@@ -67,8 +70,11 @@ struct EtcdCall {
     /// - Parameter term: nil = the member did not answer.
     mutating func probed(_ member: Int, term: UInt64?) -> [Step] {
         members[member].isProbed = false
-        guard let term, !isLate, members[member].term.map({ term > $0 }) ?? true else { return [] }
-        members[member].term = term
+        if term == nil { members[member].wasAway = true }
+        guard let term, !isLate, members[member].wasAway || members[member].term.map({ term > $0 }) ?? true else {
+            return []
+        }
+        (members[member].term, members[member].wasAway) = (term, false)
         return send(to: member)
     }
 

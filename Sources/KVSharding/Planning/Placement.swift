@@ -1,16 +1,23 @@
 /// The lists of a shard map while the planner changes them. Nodes and shards are numbers from 0.
 ///
-/// Each step is deterministic, and balances counts. Bytes only keep replicas from nodes that are too full.
+/// Each step is deterministic. It balances counts while the nodes have room, and bytes when one is nearly full.
 struct Placement {
     struct Node {
         var zone: String
         var host: String
         /// It may get replicas.
         var isTarget = true
+        /// It may get a replica that no target can take, and that cannot wait.
+        var isReserve = false
         /// It is to lose its replicas.
         var isLeaving = false
-        /// The bytes that it may still take.
-        var roomBytes = Int.max
+        /// Its memory for records, and how much of that it uses or will use for planned copies; a limit of 0 = none.
+        var limitBytes = 0
+        var usedBytes = 0
+        /// The part of that which it frees when its successors are members.
+        var outgoingBytes = 0
+
+        func holds(_ bytes: Int, percent: Int) -> Bool { limitBytes == 0 || bytes <= limitBytes / 100 * percent }
     }
 
     /// What a new replica has to respect, from the most to the least.
@@ -108,27 +115,34 @@ struct Placement {
             held[old].remove(at: held[old].lastIndex(of: shard)!)
             loads[old] -= 1
             // A replica that was copied keeps its memory until its successor is a member.
-            if !original[shard].contains(old) { nodes[old].roomBytes += shardBytes[shard] }
+            if original[shard].contains(old) {
+                nodes[old].outgoingBytes += shardBytes[shard]
+            } else {
+                nodes[old].usedBytes -= shardBytes[shard]
+            }
         } else if let new {
             lists[shard].append(new)
         }
         if let new {
             held[new].append(shard)
             loads[new] += 1
-            nodes[new].roomBytes -= shardBytes[shard]
+            nodes[new].usedBytes += shardBytes[shard]
         }
         if movesEachShardOnce { isMovable[shard] = false }
     }
 
-    /// Whether a node may take the place of `old` in a shard's list.
-    mutating func fits(_ node: Int, _ shard: Int, for old: Int?, _ spread: Spread) -> Bool {
+    /// Whether zones, hosts and memory let a node take the place of `old` in a shard's list.
+    /// - Parameter fill: how full the node may be afterwards, in percent.
+    mutating func fits(_ node: Int, _ shard: Int, for old: Int?, _ spread: Spread, fill: Int = Planner.Fill.limit)
+        -> Bool
+    {
         let (list, replicas) = (lists[shard], replicas[shard])
         if spread != .none, !zones.admit(node, to: list, for: old, replicas: replicas) { return false }
         if spread == .zonesAndHosts, !hosts.admit(node, to: list, for: old, replicas: replicas) { return false }
-        if !nodes[node].isTarget || list.contains(node) { return false }
-        if nodes[node].roomBytes >= shardBytes[shard] { return true }
-        fullNodes.insert(node)
-        return false
+        if list.contains(node) { return false }
+        let bytes = nodes[node].usedBytes + shardBytes[shard]
+        if !nodes[node].holds(bytes, percent: Planner.Fill.limit) { fullNodes.insert(node) }
+        return nodes[node].holds(bytes, percent: fill)
     }
 
     /// Gives a replica to the node with the fewest that may have it.
@@ -138,6 +152,7 @@ struct Placement {
         _ shard: Int,
         for old: Int?,
         _ spreads: [Spread] = [.zonesAndHosts, .zones],
+        usesReserves: Bool = false,
         where isAllowed: (Int) -> Bool = { _ in true }
     ) -> Bool {
         let count = nodes.count
@@ -146,7 +161,8 @@ struct Placement {
             var (best, least) = (-1, Int.max)
             var node = Self.scatter(shard, lists[shard].count, below: count)
             for _ in 0..<count {
-                if loads[node] < least, !closed.contains(zones.numbers[node]), isAllowed(node),
+                if loads[node] < least, nodes[node].isTarget || usesReserves && nodes[node].isReserve,
+                    !closed.contains(zones.numbers[node]), isAllowed(node),
                     fits(node, shard, for: old, spread)
                 {
                     (best, least) = (node, loads[node])
@@ -209,6 +225,34 @@ struct Placement {
         }
     }
 
+    // MARK: Memory
+
+    /// Moves the largest shards of nodes that are nearly full to the emptiest nodes that have room for them.
+    mutating func relieveFullNodes() {
+        func keeps(_ node: Int, percent: Int) -> Bool {
+            nodes[node].holds(nodes[node].usedBytes - nodes[node].outgoingBytes, percent: percent)
+        }
+        func fill(_ node: Int) -> (Double, Int) {
+            (
+                nodes[node].limitBytes == 0 ? 0 : Double(nodes[node].usedBytes) / Double(nodes[node].limitBytes),
+                loads[node]
+            )
+        }
+        for giver in nodes.indices where !keeps(giver, percent: Planner.Fill.limit) {
+            for shard in held[giver].sorted(by: { (shardBytes[$1], $0) < (shardBytes[$0], $1) }) where isMovable[shard]
+            {
+                if keeps(giver, percent: Planner.Fill.relieved) { break }
+                let takers = targets.sorted { fill($0) < fill($1) }
+                guard
+                    let taker = takers.first(where: {
+                        fits($0, shard, for: giver, .zonesAndHosts, fill: Planner.Fill.relief)
+                    })
+                else { continue }
+                move(shard, from: giver, to: taker)
+            }
+        }
+    }
+
     // MARK: Balance
 
     /// Moves replicas while two nodes differ by two. Each move lowers the sum of the squares of the counts, so it ends.
@@ -252,7 +296,9 @@ struct Placement {
         for index in shards.indices {
             let shard = shards[(start + index) % shards.count]
             guard copies && isMovable[shard] || !original[shard].contains(giver) else { continue }
-            if fits(taker, shard, for: giver, .zonesAndHosts) { return shard }
+            if nodes[taker].isTarget, fits(taker, shard, for: giver, .zonesAndHosts, fill: Planner.Fill.balance) {
+                return shard
+            }
         }
         return nil
     }

@@ -15,6 +15,11 @@ package struct Plan: Sendable, Equatable {
         /// They are silent, and the other nodes are too few to take their replicas.
         case noSpare(nodes: [String], others: Int)
         case returned(nodes: [String])
+        /// They answer, but have not been unable to hold their shards for long enough.
+        case stalled(nodes: [String])
+        case diskFailed(nodes: [String])
+        /// They run, though an operator has removed them.
+        case removedRuns(nodes: [String])
         case tooManySilent(nodes: [String], of: Int)
         case noLiveMember(shards: [Int])
         case noTarget(shards: [Int])
@@ -80,6 +85,19 @@ extension Plan.Reason {
                 "the planner gives no shards to \(nodes.listed) for "
                     + "\(Self.text(policy.steadyAfterMilliseconds)) after a return", ""
             )
+        case .stalled(let nodes):
+            (
+                "\(nodes.listed) cannot hold all shards, and the planner gives those to nodes with room after "
+                    + Self.text(policy.replaceAfterMilliseconds),
+                "to do it now, run shardkv node remove \(nodes.joined(separator: " "))"
+            )
+        case .diskFailed(let nodes):
+            ("the planner takes all shards from \(nodes.listed), because of a failing disk", "repair it")
+        case .removedRuns(let nodes):
+            (
+                "\(nodes.listed) \(nodes.count == 1 ? "runs, but was" : "run, but were") removed, and will get no shards",
+                "stop \(nodes.listed), or run shardkv node add \(nodes.joined(separator: " "))"
+            )
         case .tooManySilent(let nodes, let count):
             (
                 "\(nodes.count) of \(count) nodes are silent, so the planner repairs only shards with one replica left",
@@ -94,7 +112,7 @@ extension Plan.Reason {
             )
         case .full(let nodes):
             (
-                "more shards would fill \(nodes.listed) beyond \(Planner.fillPercent) % of the memory",
+                "more shards would fill \(nodes.listed) beyond \(Planner.Fill.limit) % of the memory",
                 "start another node, or raise --max-memory"
             )
         case .notWhole(let shards):

@@ -3,15 +3,41 @@
 /// The map only says what is wanted. A member leaves when its successors are members, so a wrong plan costs copies, and
 /// no records. docs/shard-map.md lists the steps and the guards.
 package struct Planner: Sendable {
+    /// Whether a node can hold its shards.
     package enum Condition: Sendable, Hashable {
         case steady
-        /// It answers, but not for long yet, or it is about to end.
+        /// It is steady, and had no shards when the planner was last at rest.
+        case new
+        /// It was silent or stalled a short time ago.
         case returned
+        /// Its process is about to end.
+        case draining
+        /// It answers, but its disk fails, or it stays out of shards that the map gives it.
+        case stalled
+        /// It has stayed out of shards for the policy's time.
+        case unfit
+        /// Its disk has failed for the policy's time.
+        case diskFailed
         case silent
         /// It has been silent for the policy's time.
         case overdue
 
-        package var answers: Bool { self == .steady || self == .returned }
+        package var answers: Bool { self != .silent && self != .overdue }
+        package var isSteady: Bool { self == .steady || self == .new }
+        /// It becomes a member of the shards that it gets.
+        package var canJoin: Bool { isSteady || self == .returned }
+    }
+
+    /// How full a node may be, in percent of its memory for records. The gaps keep shards from moving back and forth.
+    package enum Fill {
+        /// No plan fills a node beyond this. A node that grows beyond it gives shards away.
+        package static let limit = 80
+        /// It gives them to nodes that stay below this,
+        static let relief = 75
+        /// until it has this much left.
+        static let relieved = 70
+        /// A node gets shards only for the sake of equal counts while it stays below this.
+        static let balance = 60
     }
 
     /// What a node says of its memory, in bytes.
@@ -31,13 +57,14 @@ package struct Planner: Sendable {
 
         /// - Parameter bytes: of the keys and values.
         package mutating func add(shard: Int, keys: UInt64, bytes: UInt64) {
-            shardBytes[shard] = Int(clamping: bytes) + Int(clamping: keys) * Self.recordBytes
+            shardBytes[shard] = Self.bytes(keys: Int(clamping: keys), bytes: Int(clamping: bytes))
         }
+
+        /// About the memory that records take whose keys and values have these bytes.
+        package static func bytes(keys: Int, bytes: Int) -> Int { bytes + keys * recordBytes }
     }
 
-    /// No plan fills a node beyond this part of its memory.
-    package static let fillPercent = 80
-    /// The most replicas that a node gets before it is a member of them.
+    /// The most replicas that a node gets before it is a member of them, unless their shards are at their minimum.
     package static let incomingMax = 16
 
     package var policy: ClusterPolicy
@@ -80,6 +107,8 @@ package struct Planner: Sendable {
         }
         var round = Round(self, names: Set(present).union(map?.nodes.keys.map(\.self) ?? []))
         if isPaused && map != nil { round.reasons.append(.paused) } else { round.decide() }
+        let idle = policy.removed.filter { conditions[$0]?.canJoin == true && map?.nodes[$0] == nil }
+        if !idle.isEmpty { round.reasons.append(.removedRuns(nodes: idle.sorted(by: NaturalOrder.precedes))) }
         return try round.plan()
     }
 
@@ -122,14 +151,12 @@ private struct Round {
         }
         var nodes = zip(names, conditions).map { name, condition in
             let (host, isLeaving) = (input.address(of: name).host, input.policy.removed.contains(name))
-            let isTarget = !isLeaving && (condition == .steady || input.map == nil && condition.answers)
+            let memory = input.memory?[name]
+            let isAvailable = !isLeaving && (input.memory == nil || memory != nil)
             var node = Placement.Node(zone: input.zone(of: name) ?? host, host: host)
-            (node.isTarget, node.isLeaving) = (isTarget, isLeaving)
-            if let memory = input.memory?[name], memory.limitBytes > 0 {
-                node.roomBytes = memory.limitBytes / 100 * Planner.fillPercent - memory.usedBytes
-            } else if input.memory != nil, input.memory?[name] == nil {
-                node.isTarget = false
-            }
+            node.isTarget = isAvailable && (condition.isSteady || input.map == nil && condition.answers)
+            (node.isReserve, node.isLeaving) = (isAvailable && condition.canJoin, isLeaving)
+            (node.usedBytes, node.limitBytes) = (memory?.usedBytes ?? 0, memory?.limitBytes ?? 0)
             return node
         }
         var shardBytes = [Int](repeating: 0, count: lists.count)
@@ -142,9 +169,12 @@ private struct Round {
         var incoming = [Int](repeating: 0, count: names.count)
         for shard in lists.indices where !live[shard].isEmpty {
             for node in members[shard] { isDead[node] = false }
+            for node in live[shard] where !lists[shard].contains(node) {
+                nodes[node].outgoingBytes += shardBytes[shard]
+            }
             for node in lists[shard] where !live[shard].contains(node) {
                 incoming[node] += 1
-                nodes[node].roomBytes -= shardBytes[shard]
+                nodes[node].usedBytes += shardBytes[shard]
             }
         }
         let replicas = Array(repeating: input.policy.replicas, count: lists.count)
@@ -165,23 +195,30 @@ private struct Round {
         let silent = used.filter { !conditions[$0].answers }
         let isBraking = silent.count > max(1, used.count / 4)
         var stuck = repair(isBraking: isBraking)
+        keepMinimums()
         if isBraking {
             reasons.append(.tooManySilent(nodes: silent.map { names[$0] }, of: used.count))
         } else {
             stuck += emptyAndSpread()
+            placement.relieveFullNodes()
         }
         let hasMoved = placement.lists != placement.original
         if hasMoved { placement.balance(copies: false) }
         // A restart moves nothing: the others wait for a node that may come back.
         let awaited = isBraking ? [] : silent.filter { !isDead[$0] }
         let returned = names.indices.filter { conditions[$0] == .returned && !placement.nodes[$0].isLeaving }
+        let isUnsettled = used.contains { [.returned, .draining, .stalled].contains(conditions[$0]) }
         if input.map == nil {
             placement.spreadPrimaries()
-        } else if !hasMoved, !isBraking, awaited.isEmpty, !returned.contains(where: used.contains) {
+        } else if !hasMoved, !isBraking, awaited.isEmpty, !isUnsettled {
             placement.balance(copies: true)
             if placement.lists == placement.original, !isCopying { placement.spreadPrimaries() }
         }
         if !awaited.isEmpty { reasons.append(reason(awaiting: awaited)) }
+        let stalled = used.filter { conditions[$0] == .stalled }
+        if !stalled.isEmpty { reasons.append(.stalled(nodes: stalled.map { names[$0] })) }
+        let failed = names.indices.filter { conditions[$0] == .diskFailed && !placement.nodes[$0].isLeaving }
+        if !failed.isEmpty { reasons.append(.diskFailed(nodes: failed.map { names[$0] })) }
         if !stuck.isEmpty { reasons.append(.noTarget(shards: Set(stuck).sorted().map { $0 + 1 })) }
         if !placement.fullNodes.isEmpty { reasons.append(.full(nodes: placement.fullNodes.sorted().map { names[$0] })) }
         // That is news only where it holds something back.
@@ -201,14 +238,14 @@ private struct Round {
     /// The shards, those with the fewest live replicas first.
     private var byUrgency: [Int] { live.indices.sorted { (live[$0].count, $0) < (live[$1].count, $1) } }
 
-    /// Replaces dead nodes, and gives each shard the policy's number of nodes.
+    /// Replaces the nodes that will not become members, and gives each shard the policy's number of nodes.
     /// - Returns: the shards for which no node was found.
     private mutating func repair(isBraking: Bool) -> [Int] {
         let replicas = input.policy.replicas
         var (stuck, untouched): ([Int], [Int]) = ([], [])
         for shard in byUrgency {
             let list = placement.lists[shard]
-            var dead = list.filter { isDead[$0] }
+            var dead = list.filter { isDead[$0] || isGivingUp($0) && !members[shard].contains($0) }
             if dead.isEmpty && list.count >= replicas { continue }
             // An operator who removes all nodes of a shard needs others there, to recover it.
             let isGivenUp = dead.count == list.count && list.allSatisfy { placement.nodes[$0].isLeaving }
@@ -224,7 +261,9 @@ private struct Round {
                 let isLast = placement.lists[shard].count { conditions[$0].answers } < 2
                 if isBraking && !isLast && old.map({ placement.nodes[$0].isLeaving }) != true { continue }
                 // A member that was to leave needs no copy.
-                if let member = live[shard].first(where: { placement.fits($0, shard, for: old, .zonesAndHosts) }) {
+                if let member = live[shard].first(where: {
+                    placement.nodes[$0].isTarget && placement.fits($0, shard, for: old, .zonesAndHosts)
+                }) {
                     placement.move(shard, from: old, to: member)
                 } else if !placement.place(shard, for: old, [.zonesAndHosts, .zones] + (isLast ? [.none] : [])) {
                     stuck.append(shard)
@@ -235,12 +274,41 @@ private struct Round {
         return stuck
     }
 
-    /// Takes replicas from nodes that leave, from lists that are too long, and from zones that have too many.
+    private func isGivingUp(_ node: Int) -> Bool {
+        placement.nodes[node].isLeaving || conditions[node] == .unfit || conditions[node] == .diskFailed
+    }
+
+    private func minimum(of shard: Int) -> Int { input.map?.minMembers(of: shard + 1) ?? 1 }
+
+    /// The shard's members that answer, and are not about to end.
+    private func stayingCount(_ shard: Int) -> Int { live[shard].count { conditions[$0] != .draining } }
+
+    /// Replaces nodes without the policy's wait, where a shard cannot afford it: by a new node if the shard is at its
+    /// minimum of members, and by any node if a member that is about to end would take it below that.
+    private mutating func keepMinimums() {
+        for shard in byUrgency where !live[shard].isEmpty && stayingCount(shard) <= minimum(of: shard) {
+            func absent() -> [Int] {
+                placement.lists[shard].filter { !conditions[$0].canJoin && !members[shard].contains($0) }
+            }
+            for old in absent() { _ = placement.place(shard, for: old) { [conditions] in conditions[$0] == .new } }
+            let draining = live[shard].filter { conditions[$0] == .draining }
+            if draining.isEmpty { continue }
+            let staying = placement.lists[shard].count { node in
+                conditions[node].canJoin || live[shard].contains(node) && !draining.contains(node)
+            }
+            let places = absent() + draining.filter(placement.lists[shard].contains)
+            for old in places.prefix(max(0, minimum(of: shard) - staying)) {
+                _ = placement.place(shard, for: old, [.zonesAndHosts, .zones, .none], usesReserves: true)
+            }
+        }
+    }
+
+    /// Takes replicas from nodes that leave or whose disks have failed, from lists that are too long, and from zones that have too many.
     /// - Returns: the shards for which no node was found.
     private mutating func emptyAndSpread() -> [Int] {
         var (stuck, waiting): ([Int], [Int]) = ([], [])
         for (shard, list) in placement.original.enumerated() where !list.isEmpty && list == placement.lists[shard] {
-            let leaving = list.first { placement.nodes[$0].isLeaving }
+            let leaving = list.first { placement.nodes[$0].isLeaving || conditions[$0] == .diskFailed }
             let isTooLong = list.count > input.policy.replicas
             if !placement.isMovable[shard] {
                 if leaving != nil || isTooLong || placement.crowdsZone(shard) { waiting.append(shard + 1) }
@@ -272,7 +340,11 @@ private struct Round {
                 let move = Plan.Move(shard: shard + 1, from: old.map { names[$0] }, to: names[new])
                 let needsCopy = !live[shard].isEmpty && !live[shard].contains(new)
                 let isUrgent = live[shard].count == 1 && before.count > 1
-                if needsCopy, incoming[new] >= Planner.incomingMax || isBusy[new] && !isUrgent {
+                let cannotWait =
+                    stayingCount(shard) <= minimum(of: shard)
+                    && (conditions[new] == .new || stayingCount(shard) < live[shard].count)
+                    && old.map { !conditions[$0].canJoin } == true
+                if needsCopy, !cannotWait, incoming[new] >= Planner.incomingMax || isBusy[new] && !isUrgent {
                     plan.laterMoves.append(move)
                     lists[shard] = lists[shard].compactMap { $0 == new ? old : $0 }
                 } else {
@@ -287,11 +359,11 @@ private struct Round {
         return plan
     }
 
-    /// A node that is dead or removed stays in the map while a list or a view has it: clients need its address.
+    /// A node that is silent or removed stays in the map while a list or a view has it: clients need its address.
     private func makeMap(_ lists: [[Int]]) throws(ShardMapError) -> ShardMap {
         // A silent node may be a rival planner that hears the dead one, and would put it back again and again.
         let mayHaveRival = lists.joined().contains { !conditions[$0].answers }
-        var isKept = names.indices.map { (mayHaveRival || !isDead[$0]) && !placement.nodes[$0].isLeaving }
+        var isKept = names.indices.map { (mayHaveRival || conditions[$0].answers) && !placement.nodes[$0].isLeaving }
         for list in [lists, members].joined() { for node in list { isKept[node] = true } }
         let kept = names.indices.filter { isKept[$0] }
         var addresses: [String: NodeAddress] = [:]

@@ -1967,6 +1967,8 @@ package struct PeerStatus: GeneratedMessage, Hashable {
     package var isUnstable: Bool
     /// The registry knows that its process has ended, or its machine refuses connections to its port.
     package var hasEnded: Bool
+    /// The link to it has been down for a lease: heartbeats or Stores get no answer. Shards keep only one of its ends.
+    package var isDown: Bool
 
     package init(
         node: String = "",
@@ -1974,7 +1976,8 @@ package struct PeerStatus: GeneratedMessage, Hashable {
         isHeard: Bool = false,
         isLost: Bool = false,
         isUnstable: Bool = false,
-        hasEnded: Bool = false
+        hasEnded: Bool = false,
+        isDown: Bool = false
     ) {
         self.node = node
         self.isReached = isReached
@@ -1982,6 +1985,7 @@ package struct PeerStatus: GeneratedMessage, Hashable {
         self.isLost = isLost
         self.isUnstable = isUnstable
         self.hasEnded = hasEnded
+        self.isDown = isDown
     }
 
     package init(_ message: Kv__PeerStatus) {
@@ -1991,10 +1995,11 @@ package struct PeerStatus: GeneratedMessage, Hashable {
         self.isLost = message.lost != 0
         self.isUnstable = message.unstable != 0
         self.hasEnded = message.ended != 0
+        self.isDown = message.down != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 22
+        var count = 25
         count += self.node.utf8.count
         return count
     }
@@ -2017,6 +2022,7 @@ package struct PeerStatus: GeneratedMessage, Hashable {
         message.lost = self.isLost ? 1 : 0
         message.unstable = self.isUnstable ? 1 : 0
         message.ended = self.hasEnded ? 1 : 0
+        message.down = self.isDown ? 1 : 0
         return message
     }
 }
@@ -3021,8 +3027,8 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
     package var knownChange: UInt64
     /// The sender's wall clock.
     package var wallMilliseconds: UInt64
-    /// The recipient's answers do not reach the sender.
-    package var isUnanswered: Bool
+    /// Makes the request larger than a packet, to find a link that loses only large ones. The answer has as much.
+    package var padding: [UInt8]
 
     package init(
         node: String = "",
@@ -3031,7 +3037,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         knownProcess: UInt64 = 0,
         knownChange: UInt64 = 0,
         wallMilliseconds: UInt64 = 0,
-        isUnanswered: Bool = false
+        padding: [UInt8] = []
     ) {
         self.node = node
         self.process = process
@@ -3039,7 +3045,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         self.knownProcess = knownProcess
         self.knownChange = knownChange
         self.wallMilliseconds = wallMilliseconds
-        self.isUnanswered = isUnanswered
+        self.padding = padding
     }
 
     package init(_ message: Kv__HeartbeatRequest) {
@@ -3049,12 +3055,13 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         self.knownProcess = message.known_process
         self.knownChange = message.known_change
         self.wallMilliseconds = message.wall_ms
-        self.isUnanswered = message.unanswered != 0
+        self.padding = [UInt8](message.padding.view)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 60
+        var count = 64
         count += self.node.utf8.count
+        count += self.padding.count
         return count
     }
 
@@ -3076,7 +3083,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         message.known_process = self.knownProcess
         message.known_change = self.knownChange
         message.wall_ms = self.wallMilliseconds
-        message.unanswered = self.isUnanswered ? 1 : 0
+        message.padding = self.padding.viewed
         return message
     }
 }
@@ -3095,8 +3102,20 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var unflushedMilliseconds: UInt64
     /// The process is about to end, and takes no shards over.
     package var isLeaving: Bool
-    /// The nodes that have failed to answer this one in the last seconds.
-    package var troubled: [String]
+    /// This node's row of the link matrix: the nodes that do not answer it, and those that have lately answered late.
+    package var down: [String]
+    package var late: [String]
+    /// The nodes that answer it much more slowly than the others do.
+    package var slow: [String]
+    package var padding: [UInt8]
+    /// How long its disk has lately taken to flush durable writes.
+    package var flushMilliseconds: Int
+    /// Its disk takes no records.
+    package var diskFails: Bool
+    /// It copies a shard, and gets on with that.
+    package var isCopying: Bool
+    /// How full its share of memory for records is; 0 if it has no limit.
+    package var memoryPercent: Int
 
     package init(
         process: UInt64 = 0,
@@ -3108,7 +3127,14 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         hasRoom: Bool = false,
         unflushedMilliseconds: UInt64 = 0,
         isLeaving: Bool = false,
-        troubled: [String] = []
+        down: [String] = [],
+        late: [String] = [],
+        slow: [String] = [],
+        padding: [UInt8] = [],
+        flushMilliseconds: Int = 0,
+        diskFails: Bool = false,
+        isCopying: Bool = false,
+        memoryPercent: Int = 0
     ) {
         self.process = process
         self.incarnation = incarnation
@@ -3119,7 +3145,14 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.hasRoom = hasRoom
         self.unflushedMilliseconds = unflushedMilliseconds
         self.isLeaving = isLeaving
-        self.troubled = troubled
+        self.down = down
+        self.late = late
+        self.slow = slow
+        self.padding = padding
+        self.flushMilliseconds = flushMilliseconds
+        self.diskFails = diskFails
+        self.isCopying = isCopying
+        self.memoryPercent = memoryPercent
     }
 
     package init(_ message: Kv__HeartbeatResponse) {
@@ -3132,15 +3165,27 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.hasRoom = message.has_room != 0
         self.unflushedMilliseconds = message.unflushed_ms
         self.isLeaving = message.leaving != 0
-        self.troubled = UnsafeBufferPointer(start: message.troubled, count: message.n_troubled).map { String(cString: $0!) }
+        self.down = UnsafeBufferPointer(start: message.down, count: message.n_down).map { String(cString: $0!) }
+        self.late = UnsafeBufferPointer(start: message.late, count: message.n_late).map { String(cString: $0!) }
+        self.slow = UnsafeBufferPointer(start: message.slow, count: message.n_slow).map { String(cString: $0!) }
+        self.padding = [UInt8](message.padding.view)
+        self.flushMilliseconds = Int(clamping: message.flush_ms)
+        self.diskFails = message.disk_fails != 0
+        self.isCopying = message.copying != 0
+        self.memoryPercent = Int(clamping: message.memory_percent)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 73
+        var count = 114
         count += 7 * self.views.count
         for element in self.views { count += element.maxEncodedBytes }
-        count += 7 * self.troubled.count
-        for element in self.troubled { count += element.utf8.count }
+        count += 7 * self.down.count
+        for element in self.down { count += element.utf8.count }
+        count += 7 * self.late.count
+        for element in self.late { count += element.utf8.count }
+        count += 7 * self.slow.count
+        for element in self.slow { count += element.utf8.count }
+        count += self.padding.count
         return count
     }
 
@@ -3166,8 +3211,17 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         message.has_room = self.hasRoom ? 1 : 0
         message.unflushed_ms = self.unflushedMilliseconds
         message.leaving = self.isLeaving ? 1 : 0
-        message.n_troubled = self.troubled.count
-        message.troubled = arena.list(self.troubled) { element, arena in arena.text(element) }
+        message.n_down = self.down.count
+        message.down = arena.list(self.down) { element, arena in arena.text(element) }
+        message.n_late = self.late.count
+        message.late = arena.list(self.late) { element, arena in arena.text(element) }
+        message.n_slow = self.slow.count
+        message.slow = arena.list(self.slow) { element, arena in arena.text(element) }
+        message.padding = self.padding.viewed
+        message.flush_ms = UInt32(clamping: self.flushMilliseconds)
+        message.disk_fails = self.diskFails ? 1 : 0
+        message.copying = self.isCopying ? 1 : 0
+        message.memory_percent = UInt32(clamping: self.memoryPercent)
         return message
     }
 }

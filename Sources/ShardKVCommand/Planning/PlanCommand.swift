@@ -47,18 +47,8 @@ struct PlanCommand: AsyncParsableCommand {
         let status = try await options.status(map)
         let answers = status.statuses
         if answers.isEmpty { throw CommandFailure("no node answers: \(status.faults.joined(separator: "; "))") }
-        var conditions = map.nodes.mapValues { _ in Planner.Condition.overdue }
-        for answer in answers { conditions[answer.node] = .steady }
-        var planner = Planner(
-            policy: policy,
-            map: map,
-            views: map.shards.map { record.views[$0] },
-            registrations: record.registrations,
-            conditions: conditions,
-            wallMilliseconds: SteadyClock.wall.milliseconds
-        )
+        var planner = record.planner(policy, map, status, silentNodes: .overdue)
         planner.isPaused = false
-        planner.memory = Dictionary(answers.map { ($0.node, Planner.Memory($0)) }) { $1 }
         var plan = try planner.plan()
         (plan.moves, plan.laterMoves) = ((plan.moves + plan.laterMoves).sorted { $0.shard < $1.shard }, [])
 
@@ -72,5 +62,28 @@ struct PlanCommand: AsyncParsableCommand {
         let own = Problem.of(plan, policy).map(\.text)
         lines += (status.plannerNotes.filter { !own.contains($0) } + own).map { "note: \($0)" }
         try StandardStream.output.write(lines.map { $0 + "\n" }.joined())
+    }
+}
+
+extension ClusterRecord {
+    /// A planner that knows the nodes from one look at their status.
+    func planner(_ policy: ClusterPolicy, _ map: ShardMap, _ status: ClusterStatus, silentNodes: Planner.Condition)
+        -> Planner
+    {
+        var conditions = map.nodes.mapValues { _ in silentNodes }
+        for answer in status.statuses {
+            let diskFails = answer.problems.contains { Problem($0).kind == .diskFails }
+            conditions[answer.node] = answer.isDraining ? .draining : diskFails ? .diskFailed : .steady
+        }
+        var planner = Planner(
+            policy: policy,
+            map: map,
+            views: map.shards.map { views[$0] },
+            registrations: registrations,
+            conditions: conditions,
+            wallMilliseconds: SteadyClock.wall.milliseconds
+        )
+        planner.memory = Dictionary(status.statuses.map { ($0.node, Planner.Memory($0)) }) { $1 }
+        return planner
     }
 }

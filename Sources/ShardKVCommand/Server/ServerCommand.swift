@@ -21,7 +21,8 @@ struct ServerCommand: AsyncParsableCommand {
         discussion: """
             Serves the shards that the shard map assigns to the node, and reloads the map when its file changes. The \
             node copies new shards from other nodes, and keeps old shards until their new nodes have them. SIGTERM or \
-            SIGINT hands the shards over and ends the server. SIGHUP reloads certificates and tokens.
+            SIGINT hands the shards over and ends the server. It then exits with 2 if its disk lacks records, and with \
+            3 if it had the last copy of some in memory. SIGHUP reloads certificates and tokens.
 
             Without --registry and --shardmap it is a cluster of one node, at 127.0.0.1:9000.
 
@@ -173,7 +174,9 @@ struct ServerCommand: AsyncParsableCommand {
         if let adminListen { admin = try await AdminServer.start(at: adminListen, logger: logger) }
         let server = try await NodeServer.start(configuration(beginsAnew: beginsAnew), logger: logger)
         admin?.show(server)
-        try await server.run(signals)
+        do throws(ShutdownFailure) { try await server.run(signals) } catch {
+            throw CommandFailure(error.description, exitCode: error.exitCode)
+        }
     }
 
     /// Only warns, because container platforms mount secrets for all users by default.

@@ -11,12 +11,25 @@ final class AdminHandler: ChannelInboundHandler {
         "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; img-src data:; "
         + "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
+    private static let maxWaitSeconds: Int64 = 3600
+
     private let admin: AdminServer
+    private var timeout: Scheduled<Void>?
     private var request: HTTPRequestHead?
     /// Requests that were pipelined behind the first are ignored.
     private var isDone = false
 
     init(_ admin: AdminServer) { self.admin = admin }
+
+    func handlerAdded(context: ChannelHandlerContext) { close(context, in: AdminServer.connectionTime) }
+
+    func handlerRemoved(context: ChannelHandlerContext) { timeout?.cancel() }
+
+    private func close(_ context: ChannelHandlerContext, in time: TimeAmount) {
+        timeout?.cancel()
+        timeout = context.eventLoop.scheduleTask(in: time) { [channel = context.channel] in channel.close(promise: nil)
+        }
+    }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if isDone { return }
@@ -32,10 +45,39 @@ final class AdminHandler: ChannelInboundHandler {
             guard request.method == .GET || request.method == .HEAD else {
                 return write(.init(status: .methodNotAllowed, body: "only GET and HEAD\n"), to: request, context)
             }
-            let path = String(request.uri.prefix { $0 != "?" })
-            let response = context.eventLoop.makePromise(of: AdminServer.Response.self)
-            admin.respond(to: path) { response.succeed($0) }
-            response.futureResult.assumeIsolated().whenSuccess { self.write($0, to: request, context) }
+            let parts = request.uri.split(separator: "?", maxSplits: 1)
+            let path = parts.first.map(String.init) ?? ""
+            var wait = TimeAmount.zero
+            if path == "/may-stop", parts.count == 2 {
+                guard parts[1].hasPrefix("wait="), let seconds = Int64(parts[1].dropFirst(5)),
+                    (0...Self.maxWaitSeconds).contains(seconds)
+                else {
+                    let body = "write /may-stop?wait=SECONDS, with up to \(Self.maxWaitSeconds) seconds\n"
+                    return write(.init(status: .badRequest, body: body), to: request, context)
+                }
+                wait = .seconds(seconds)
+                close(context, in: wait + AdminServer.connectionTime)
+            }
+            answer(request, for: path, until: .now() + wait, context)
+        }
+    }
+
+    /// Asks again each second while the answer is no 200, until the deadline.
+    private func answer(
+        _ request: HTTPRequestHead,
+        for path: String,
+        until deadline: NIODeadline,
+        _ context: ChannelHandlerContext
+    ) {
+        let promise = context.eventLoop.makePromise(of: AdminServer.Response.self)
+        admin.respond(to: path) { promise.succeed($0) }
+        promise.futureResult.assumeIsolated().whenSuccess { response in
+            guard response.status != .ok, .now() < deadline, context.channel.isActive else {
+                return self.write(response, to: request, context)
+            }
+            context.eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) {
+                self.answer(request, for: path, until: deadline, context)
+            }
         }
     }
 

@@ -1,13 +1,15 @@
 import Dispatch
 import Glibc
 import KVNode
+import KVWire
 package import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import Synchronization
 
-/// Reports over HTTP: `/healthz`, `/readyz`, `/metrics`, and the page at `/` with its `/status.json`. Changes nothing.
+/// Reports over HTTP: `/healthz`, `/readyz`, `/may-stop`, `/metrics`, and the page at `/` with its `/status.json`.
+/// Changes nothing.
 ///
 /// It answers from before the node reads its disk until the process ends.
 package final class AdminServer: Sendable {
@@ -29,8 +31,8 @@ package final class AdminServer: Sendable {
         contentType: "text/html; charset=utf-8"
     )
 
-    /// The time limit for a request and its answer. After it, the connection is closed.
-    private static let connectionTime = TimeAmount.seconds(10)
+    /// The time limit for a request and its answer, beyond the wait that it asks for. Then the connection is closed.
+    static let connectionTime = TimeAmount.seconds(10)
 
     /// Above this limit the oldest connection is closed, so that this port cannot use up the file descriptors.
     private static let maxConnections = 64
@@ -39,9 +41,11 @@ package final class AdminServer: Sendable {
     private static let eventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
     /// By path. A flood of requests must not delay `/healthz`, or a supervisor ends the node. And `/readyz` must not
-    /// wait for other nodes, as the other two do.
+    /// wait for other nodes, as the others do.
     private let readers = Dictionary(
-        uniqueKeysWithValues: ["/readyz", "/metrics", "/status.json"].map { ($0, DispatchQueue(label: "admin")) }
+        uniqueKeysWithValues: ["/readyz", "/may-stop", "/metrics", "/status.json"].map {
+            ($0, DispatchQueue(label: "admin"))
+        }
     )
     /// By path: the requests that share the next reading.
     private let waiting = Mutex<[String: [@Sendable (Response) -> Void]]>([:])
@@ -57,8 +61,6 @@ package final class AdminServer: Sendable {
                 .childChannelOption(.allowRemoteHalfClosure, value: true)
                 .childChannelInitializer { channel in
                     admin.admit(channel)
-                    let timer = channel.eventLoop.scheduleTask(in: connectionTime) { channel.close(promise: nil) }
-                    channel.closeFuture.whenComplete { _ in timer.cancel() }
                     return channel.eventLoop.makeCompletedFuture {
                         try channel.pipeline.syncOperations.configureHTTPServerPipeline()
                         try channel.pipeline.syncOperations.addHandler(AdminHandler(admin))
@@ -80,6 +82,7 @@ package final class AdminServer: Sendable {
             return channels.count > Self.maxConnections ? channels.removeFirst() : nil
         }
         oldest?.close(promise: nil)
+        channel.closeFuture.whenComplete { _ in self.channels.withLock { $0.removeAll { $0 === channel } } }
     }
 
     /// From now on, the answers describe this node.
@@ -95,7 +98,7 @@ package final class AdminServer: Sendable {
         if path == "/healthz" { return completion(Response(status: .ok, body: "ok\n")) }
         if path == "/" { return completion(Self.page) }
         guard let reader = readers[path] else {
-            let body = "there are /, /status.json, /healthz, /readyz and /metrics\n"
+            let body = "there are /, /status.json, /healthz, /readyz, /may-stop and /metrics\n"
             return completion(Response(status: .notFound, body: body))
         }
         let isFirst = waiting.withLock { waiting in
@@ -118,6 +121,14 @@ package final class AdminServer: Sendable {
         case "/readyz":
             let reading = source.reading()
             return Response(status: reading.readiness.isReady ? .ok : .serviceUnavailable, body: reading.readinessText)
+        case "/may-stop":
+            guard let cluster = source.cluster() else { return starting }
+            let name = source.reading().status.node
+            let objections = cluster.objections(toStopping: name)
+            return Response(
+                status: objections.isEmpty ? .ok : .serviceUnavailable,
+                body: ClusterStatus.text(toStop: name, objections)
+            )
         case "/metrics":
             let problems = source.cluster()?.problems
             let reading = source.reading()

@@ -1,8 +1,24 @@
-/// A server has ended, and its disk does not have all that its memory had.
-package struct ShutdownFailure: Error, CustomStringConvertible {
-    let reason: String
+import KVSharding
+
+/// A server has ended, and not all that its memory had is safe.
+package enum ShutdownFailure: Error, CustomStringConvertible {
+    case diskLacksRecords(reason: String)
+    /// The server has no disk, and no other node has these shards.
+    case lastCopyLost(shards: [Int])
+
+    package var exitCode: Int32 {
+        switch self {
+        case .diskLacksRecords: 2
+        case .lastCopyLost: 3
+        }
+    }
 
     package var description: String {
-        "the disk lacks records: \(reason); repair it, and stop no other node until this one runs again"
+        switch self {
+        case .diskLacksRecords(let reason):
+            "the disk lacks records: \(reason); repair it, and stop no other node until this one runs again"
+        case .lastCopyLost(let shards):
+            "the records of \(shards.listedShards) are lost: this process had their last copy, and no --data-dir"
+        }
     }
 }

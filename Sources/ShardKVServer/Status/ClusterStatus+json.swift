@@ -43,7 +43,7 @@ extension ClusterStatus {
         .object([
             ("node", .string(peer.node)), ("reached", .boolean(peer.isReached)), ("heard", .boolean(peer.isHeard)),
             ("lost", .boolean(peer.isLost)), ("unstable", .boolean(peer.isUnstable)),
-            ("ended", .boolean(peer.hasEnded)),
+            ("ended", .boolean(peer.hasEnded)), ("down", .boolean(peer.isDown)),
         ])
     }
 

@@ -21,7 +21,7 @@ extension ClusterStatus {
         for node in nodes {
             for peer in node.status?.peers ?? [] where isRunning(peer.node) && isRunning(node.name) {
                 let link = Link(from: node.name, to: peer.node)
-                if peer.isLost && !peer.isReached {
+                if peer.isDown {
                     down.insert(link)
                 } else if peer.isUnstable {
                     unstable.insert(link)

@@ -58,7 +58,7 @@ package struct PlannerModel {
         reasons = plan.reasons
         guard let next = plan.map else { return plan }
         for move in plan.moves where planner.map != nil && move.to != nil {
-            guard planner.conditions[move.to!] == .steady, !planner.policy.removed.contains(move.to!) else {
+            guard planner.conditions[move.to!]?.canJoin == true, !planner.policy.removed.contains(move.to!) else {
                 throw Fault(description: "\(move) goes to a node that may get nothing")
             }
             moves += 1
@@ -71,9 +71,10 @@ package struct PlannerModel {
         return plan
     }
 
-    /// Silent members are dropped, unless they are the last ones. Listed nodes join, and then the others leave.
+    /// Silent and stalled members are dropped, unless they are the last ones. Listed nodes join, and then the others
+    /// leave.
     package mutating func copy() {
-        func answers(_ name: String) -> Bool { planner.conditions[name]?.answers == true }
+        func answers(_ name: String) -> Bool { planner.conditions[name].map { $0.canJoin || $0 == .draining } ?? false }
         for shard in map.shards {
             let wanted = map.members(of: shard)
             let before = planner.views[shard - 1]?.members.map(\.node) ?? wanted
@@ -100,13 +101,23 @@ package struct PlannerModel {
         throw Fault(description: "the planner does not come to rest")
     }
 
-    /// Gives each node this limit, and each shard these bytes.
-    package mutating func measure(shardBytes: UInt64, limitBytes: (String) -> UInt64) {
+    /// The same with these sizes, which it measures before each plan.
+    package mutating func settle(shardBytes: (Int) -> UInt64, limitBytes: (String) -> UInt64) throws {
+        for _ in 0..<200 {
+            copy()
+            measure(shardBytes: shardBytes, limitBytes: limitBytes)
+            if try step().map == nil { return }
+        }
+        throw Fault(description: "the planner does not come to rest")
+    }
+
+    /// Gives each shard these bytes, and each node this limit.
+    package mutating func measure(shardBytes: (Int) -> UInt64, limitBytes: (String) -> UInt64) {
         planner.memory = [:]
         for name in planner.registrations.keys {
             let shards = map.shards(of: name)
-            var memory = Planner.Memory(usedBytes: UInt64(shards.count) * shardBytes, limitBytes: limitBytes(name))
-            for shard in shards { memory.add(shard: shard, keys: 0, bytes: shardBytes) }
+            var memory = Planner.Memory(usedBytes: shards.map(shardBytes).reduce(0, +), limitBytes: limitBytes(name))
+            for shard in shards { memory.add(shard: shard, keys: 0, bytes: shardBytes(shard)) }
             planner.memory?[name] = memory
         }
     }

@@ -146,7 +146,7 @@ final class Faults {
         guard let process = cluster.processes[name], !process.isHung else { return next() }
         cluster.log("\(name) is to end")
         process.isEnding = true
-        process.node.beginDraining()
+        process.node.beginDraining(milliseconds: 20 * scenario.leaseMilliseconds)
         let end = cluster.now + 20 * scenario.leaseMilliseconds
         func poll() {
             guard cluster.processes[name] === process else { return isStopped ? () : next() }

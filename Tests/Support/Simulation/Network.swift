@@ -40,6 +40,12 @@ package struct Network {
         package var isAnswer: Bool
 
         package var method: Method { type(of: request).method }
+
+        /// It is a Store with entries, or a heartbeat with padding, or the answer to such a heartbeat.
+        package var isLarge: Bool {
+            if let heartbeat = request as? HeartbeatRequest { return !heartbeat.padding.isEmpty }
+            return !isAnswer && (request as? StoreRequest)?.runs.count ?? 0 > 64
+        }
     }
 
     /// One direction of a connection. A node has up to four connections to another one.

@@ -26,6 +26,8 @@ package struct Sickness: Sendable {
         case clientCut
         /// Its connections lose packets, and each stands still until TCP has sent them again.
         case stalls
+        /// It sends no large packets: no Stores with entries, and no heartbeats with padding.
+        case wrongMTU
     }
 
     package var kind: Kind
@@ -133,6 +135,7 @@ final class SickNode {
         case .clientCut:
             faulty = []
             cut([Link(node, "c1"), Link("c1", node)])
+        case .wrongMTU: cluster.network.holds = { $0.link.from == node && $0.isLarge }
         case .stalls:
             cluster.network.holds = { [unowned self] packet in
                 let lane = Lane(packet)

@@ -10,7 +10,7 @@ import Testing
         for time in stride(from: start, to: end, by: 500) {
             link.noteFailedHeartbeat(isRefused: false, isOutage: true, now: at(time))
         }
-        link.noteAnswer(isSlow: false, now: at(end))
+        link.noteAnswer(isLate: false, now: at(end))
     }
 
     @Test func aLinkThatFailsTwiceIsUnstableForSomeTime() {
@@ -25,9 +25,17 @@ import Testing
 
     @Test func manySlowAnswersMakeALinkUnstable() {
         var link = LinkQuality()
-        for time in stride(from: UInt64(0), to: 60_000, by: 3000) { link.noteAnswer(isSlow: true, now: at(time)) }
+        for time in stride(from: UInt64(0), to: 60_000, by: 3000) { link.noteAnswer(isLate: true, now: at(time)) }
         #expect(!link.isUnstable(now: at(57_000)))
-        for time in stride(from: UInt64(60_000), to: 63_000, by: 500) { link.noteAnswer(isSlow: true, now: at(time)) }
+        for time in stride(from: UInt64(60_000), to: 63_000, by: 500) { link.noteAnswer(isLate: true, now: at(time)) }
         #expect(link.isUnstable(now: at(63_000)) && !link.isUnstable(now: at(74_000)))
+    }
+
+    @Test func distanceIsNoDelay() {
+        var link = LinkQuality()
+        for _ in 1...25 { link.noteDelay(roundTrip: 80, flush: 0) }
+        #expect(link.delayMilliseconds == 0)
+        for _ in 1...15 { link.noteDelay(roundTrip: 100, flush: 30) }
+        #expect(link.delayMilliseconds == 50)
     }
 }

@@ -52,21 +52,22 @@ extension Knowledge {
     }
 
     /// A heartbeat goes each way, and both are answered at once.
-    mutating func hear(_ name: String, troubled: [String] = []) {
+    mutating func hear(_ name: String, down: [String] = []) {
         let process = roster.incarnation(of: name)
         var answer = HeartbeatResponse(process: process, wallMilliseconds: wall.milliseconds, hasRoom: true)
-        answer.troubled = troubled
+        answer.down = down
         _ = links.heartbeatAnswered(name, sentAt: now, answer, wall: wall)
         _ = links.heartbeatReceived(HeartbeatRequest(node: name, process: process))
     }
 
     /// Time passes in ticks.
-    /// - Parameter heard: the nodes that answer meanwhile, each with the nodes that it finds troubled.
+    /// - Parameter heard: the nodes that answer meanwhile, each with the nodes to which its links are down.
     mutating func pass(_ milliseconds: UInt64, heard: [String: [String]] = [:]) {
         for _ in 0..<milliseconds / ReplicationTimes.tick {
             links.advance(to: now + ReplicationTimes.tick)
             _ = links.tick(roster) { _ in true }
-            for (name, troubled) in heard { hear(name, troubled: troubled) }
+            for (name, down) in heard { hear(name, down: down) }
+            _ = links.refresh(roster)
         }
     }
 

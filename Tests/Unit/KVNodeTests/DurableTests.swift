@@ -65,7 +65,7 @@ import Testing
     }
 
     @Test func aStalledDiskRefusesDurableWrites() {
-        server.node.log?.flush(now: server.now.earlier(by: 6000))
+        server.node.log?.flush { server.now.earlier(by: 6000) }
         #expect(
             server.exchange(set(1)).map { StatusCode(rawValue: UInt8($0.header.code & 0xFF)) } == [.resourceExhausted]
         )

@@ -44,7 +44,9 @@ final class Replicas {
         for server in servers {
             server.handler.peers.insert(1)
             // The coordinator publishes once that it has no replicas, and then leaves them to the test.
-            server.node.replication.withLock { _ = $0.step(.leave, now: server.now, wall: server.world.wall) }
+            server.node.replication.withLock {
+                _ = $0.step(.leave(by: server.now), now: server.now, wall: server.world.wall)
+            }
         }
         publish(Array(servers.prefix(members)))
         settle()

@@ -169,7 +169,11 @@ import Testing
     }
 
     @Test func aReplicaWhoseStoresKeepFailingCountsAsSilent() {
-        func isStuck() -> Bool { n1.node.membership { $0.links.failsStores("n2") } }
+        func isStuck() -> Bool {
+            let answer = HeartbeatResponse(process: replicas.n2.node.process, hasRoom: true)
+            n1.node.step(.heartbeatEnded(node: "n2", sentAt: n1.now, .success(answer)))
+            return n1.node.membership { $0.links.isDown("n2") }
+        }
         _ = n1.submit(replicas.set([1], [1]))
         for step in 1...40 {
             for store in n1.world.takeSent(to: ["n2"]) { store.complete(.failure(.connectionLost)) }

@@ -28,7 +28,7 @@ import Testing
         cluster.planner.policy.removed = ["n2"]
         expect(try cluster.settle(), minimum: removed)
         #expect(cluster.map.nodes["n2"] == nil)
-        #expect(cluster.map.exposures == [] && cluster.reasons == [])
+        #expect(cluster.map.exposures == [] && cluster.reasons == [.removedRuns(nodes: ["n2"])])
     }
 
     @Test func aRestartMovesNothingEvenWhileANodeJoins() throws {
@@ -91,14 +91,90 @@ import Testing
         #expect(try cluster.settle() == 1 && cluster.map.nodes["n1"] != nil)
     }
 
-    @Test func noNodeIsFilledBeyondFourFifths() throws {
+    @Test func equalCountsFillANodeToThreeFifthsAndRepairsToFourFifths() throws {
         var cluster = try PlannerModel(nodes: 3)
         let new = cluster.start()
-        for _ in 1...3 {
-            cluster.measure(shardBytes: 1000) { $0 == new ? 12_500 : 0 }
-            try cluster.step()
+        try cluster.settle(shardBytes: { _ in 1000 }, limitBytes: { $0 == new ? 12_500 : 0 })
+        #expect(cluster.map.shards(of: new).count == 7)
+        cluster.set("n1", to: .overdue)
+        try cluster.settle(shardBytes: { _ in 1000 }, limitBytes: { $0 == new ? 12_500 : 0 })
+        #expect(cluster.map.shards(of: new).count == 10 && cluster.reasons.contains(.full(nodes: [new])))
+    }
+
+    /// One of five nodes has a quarter of the others' memory.
+    @Test func aSmallNodeGivesShardsAwayAsTheyGrowAndNoneReturns() throws {
+        var cluster = try PlannerModel(nodes: 5, shards: 256)
+        let limit = { (name: String) -> UInt64 in name == "n1" ? 250_000 : 1_000_000 }
+        var held = cluster.map.shards(of: "n1")
+        for bytes in stride(from: 100, through: 4500 as UInt64, by: 200) {
+            try cluster.settle(shardBytes: { _ in bytes }, limitBytes: limit)
+            let next = cluster.map.shards(of: "n1")
+            #expect(Set(next).isSubset(of: held) && UInt64(next.count) * bytes < limit("n1"))
+            held = next
         }
-        #expect(cluster.map.shards(of: new).count == 10 && cluster.reasons == [.full(nodes: [new])])
+        #expect(cluster.moves < 130, "all memory is over 80 % full, and only the small node's shards have moved")
+    }
+
+    @Test func otherShardsLeaveTheNodesOfOneThatFitsNowhereElse() throws {
+        var cluster = try PlannerModel(nodes: 6, shards: 12)
+        let owners = cluster.map.members(of: 1)
+        try cluster.settle(shardBytes: { $0 == 1 ? 8500 : 100 }, limitBytes: { _ in 10_000 })
+        #expect(owners.allSatisfy { cluster.map.shards(of: $0) == [1] })
+    }
+
+    @Test(arguments: [Planner.Condition.unfit, .diskFailed])
+    func aNodeThatCannotHoldItsShardsIsReplacedAfterTheWait(condition: Planner.Condition) throws {
+        var cluster = try PlannerModel(nodes: 5)
+        let held = cluster.map.shards(of: "n1").count
+        cluster.set("n1", to: .stalled)
+        #expect(try cluster.settle() == 0 && cluster.reasons == [.stalled(nodes: ["n1"])])
+        cluster.set("n1", to: condition)
+        try cluster.settle()
+        #expect(cluster.map.shards(of: "n1") == [] && cluster.moves <= held * 11 / 10)
+    }
+
+    @Test func aRemovedNodeThatIsOutOfItsShardsGoesAtOnce() throws {
+        var cluster = try PlannerModel(nodes: 5)
+        cluster.set("n1", to: .stalled)
+        cluster.planner.policy.removed = ["n1"]
+        try cluster.settle()
+        #expect(cluster.map.nodes["n1"] == nil)
+        cluster.set("n1", to: .steady)
+        #expect(try cluster.settle() == 0 && cluster.reasons == [.removedRuns(nodes: ["n1"])])
+    }
+
+    @Test func aNewNodeReplacesASilentOneAtOnceWhereAShardIsAtItsMinimum() throws {
+        var cluster = try PlannerModel(nodes: 3)
+        cluster.set("n1", to: .silent)
+        cluster.set(cluster.start(), to: .new)
+        #expect(try cluster.step().moves.count == 64 && cluster.map.shards(of: "n4").count == 64)
+    }
+
+    @Test func aNodeThatEndsGivesAwayOnlyTheShardsThatWouldFallBelowTheirMinimum() throws {
+        var cluster = try PlannerModel(nodes: 5)
+        cluster.planner.conditions["n2"] = .draining
+        #expect(try cluster.step().map == nil)
+        let shared = cluster.map.shards(of: "n1").filter(cluster.map.shards(of: "n2").contains)
+        cluster.set("n1", to: .silent)
+        let moves = try cluster.step().moves
+        #expect(moves.map(\.shard) == shared && moves.allSatisfy { $0.from == "n1" })
+    }
+
+    @Test func aRemovalNamesWhatKeepsItFromFinishing() throws {
+        var cluster = try PlannerModel(nodes: 5)
+        cluster.planner.policy.removed = ["n1"]
+        func obstacles() throws -> String { try Removal(of: ["n1"], cluster.planner).obstacles.joined() }
+        #expect(try obstacles() == "")
+        cluster.measure(shardBytes: { _ in 1000 }, limitBytes: { _ in 50_000 })
+        #expect(try obstacles().contains("beyond 80 %"))
+        cluster.planner.memory = nil
+        cluster.set("n2", to: .silent)
+        #expect(try obstacles().contains("shardkv node remove n2 n1"))
+
+        var single = try PlannerModel(nodes: 3, shards: 3, replicas: 1)
+        single.set("n1", to: .silent)
+        single.planner.policy.removed = ["n1"]
+        #expect(try Removal(of: ["n1"], single.planner).lastCopies == single.map.shards(of: "n1"))
     }
 
     @Test func aNodeCopiesSixteenReplicasAtMostAndTheNextMapWaits() throws {
@@ -150,14 +226,19 @@ import Testing
         for _ in 0..<8 {
             let name = cluster.planner.registrations.keys.sorted().randomElement(using: &random)!
             let zone = cluster.planner.registrations[name]?.node.zone
-            switch Int.random(in: 0..<6, using: &random) {
+            let conditions: [Planner.Condition] = [
+                .steady, .new, .returned, .draining, .stalled, .unfit, .diskFailed, .silent, .overdue,
+            ]
+            switch Int.random(in: 0..<conditions.count + 2, using: &random) {
             case 0: cluster.start(zone: zone)
             case 1: cluster.planner.policy.removed.insert(name); cluster.start(zone: zone)
-            case let kind: cluster.set(name, to: [.steady, .returned, .silent, .overdue][kind - 2])
+            case let kind: cluster.set(name, to: conditions[kind - 2])
             }
             if Bool.random(using: &random) { try cluster.step() } else { try cluster.settle() }
         }
         cluster.planner.conditions = cluster.planner.conditions.mapValues { _ in .steady }
+        try cluster.settle()
+        cluster.set(Array(cluster.planner.policy.removed), to: .silent)
         try cluster.settle()
         let map = cluster.map
         #expect(

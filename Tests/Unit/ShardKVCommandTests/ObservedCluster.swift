@@ -46,7 +46,7 @@ struct ObservedCluster {
     mutating func block(_ callers: [String], to targets: [String]) {
         for caller in callers {
             for target in targets {
-                observe(target, at: caller) { ($0.isReached, $0.isLost) = (false, true) }
+                observe(target, at: caller) { ($0.isReached, $0.isLost, $0.isDown) = (false, true, true) }
                 observe(caller, at: target) { $0.isHeard = false }
             }
         }

@@ -420,12 +420,12 @@ import Testing
         #expect(story.members.count == 2, story.log)
     }
 
-    /// R8: n1 loses n3 for a moment, and then n2 for longer. n2 and n3 hear each other, and n2 is slow to act.
-    @Test(arguments: [nil, Ablation.dispute]) func theNodeThatTheOthersHearStays(without rule: Ablation?) throws {
+    /// R8: n1 loses n3 for a moment, and then n2 for longer. n2 and n3 hear each other, and are slow to act.
+    @Test(arguments: [nil, Ablation.betterGroup]) func theNodeThatTheOthersHearStays(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2", "n3"], without: rule)
         let cluster = story.cluster
         cluster.run(milliseconds: 3000)
-        cluster.registry.cutOff = ["n2"]
+        cluster.registry.cutOff = ["n2", "n3"]
         cluster.network.refused = [Link("n1", "n3"), Link("n3", "n1")]
         cluster.run(milliseconds: 300)
         cluster.network.refused = [Link("n1", "n2"), Link("n2", "n1")]
@@ -435,14 +435,49 @@ import Testing
         #expect(story.members == (rule == nil ? ["n2", "n3"] : ["n1", "n3"]), story.log)
     }
 
-    /// R8: n2 loses n3 for a moment. Then n1 loses n3, and is late at n2. n3 is slow to act.
-    @Test func theNodeThatFailedLastGoes() throws {
+    /// R8: n1 is cut off during an outage of the registry, and reaches it again before the others.
+    @Test(arguments: [nil, Ablation.registryWait]) func anOutageGivesNoHeadStart(without rule: Ablation?) throws {
+        let story = try Story(["n2", "n3", "n1"], without: rule)
+        story.isolate("n1")
+        story.cluster.registry.cutOff = nil
+        story.cluster.run(milliseconds: 5000)
+        story.cluster.registry.cutOff = ["n2", "n3"]
+        story.cluster.run(milliseconds: 1000)
+        story.cluster.registry.cutOff = []
+        story.cluster.run(milliseconds: 1000)
+        #expect(story.members == (rule == nil ? ["n2", "n3"] : ["n1"]), story.log)
+    }
+
+    /// R8: the primary's heartbeats pass, and its entries do not.
+    @Test(arguments: [nil, Ablation.padding]) func aNodeThatLosesLargePacketsStaysOut(without rule: Ablation?) throws {
+        let story = try Story(["n1", "n2", "n3"], without: rule)
+        story.cluster.network.holds = { $0.link.from == "n1" && $0.isLarge }
+        story.ask(story.request("key", "value"), "n1")
+        story.waitForMembers(["n2", "n3"])
+        let views = story.cluster.viewCount
+        story.cluster.run(milliseconds: 10_000)
+        #expect((story.cluster.viewCount == views) == (rule == nil), story.log)
+        story.cluster.release()
+        settle(story)
+    }
+
+    @Test func aSlowNodeIsNamedAndGivesUpItsPrimaries() throws {
+        let story = try Story(["n1", "n2", "n3"])
+        let cluster = story.cluster
+        for other in ["n2", "n3"] { cluster.network.slow[Link("n1", other)] = 1...90 }
+        story.waitForMembers(["n2", "n3", "n1"])
+        #expect(problem(.nodeSlow, on: "n3", story)?.nodes == ["n1"], story.log)
+        cluster.network.slow = [:]
+        story.waitForMembers(["n1", "n2", "n3"])
+        #expect(problem(.nodeSlow, on: "n3", story) == nil)
+    }
+
+    /// R8: n1 loses n3, and is late at n2. n3 is slow to act.
+    @Test func theEndWithALateLinkGoes() throws {
         let story = try Story(["n1", "n2", "n3"])
         let cluster = story.cluster
         cluster.run(milliseconds: 3000)
         cluster.registry.cutOff = ["n3"]
-        cluster.network.refused = [Link("n2", "n3")]
-        cluster.run(milliseconds: 300)
         cluster.network.refused = [Link("n1", "n3"), Link("n3", "n1")]
         cluster.network.slow[Link("n1", "n2")] = 210...210
         cluster.run(milliseconds: 1700)
@@ -452,21 +487,19 @@ import Testing
     }
 
     /// R8
-    @Test func ofTwoNodesThatGetNoAnswersTheFirstGoesOn() throws {
+    @Test func ofTwoNodesThatGetNoAnswersOneGoesOn() throws {
         let story = try Story(["n2", "n1"])
         story.cluster.network.holds = { $0.isAnswer }
-        story.cluster.run(milliseconds: 6000)
-        #expect(story.members == ["n1"], story.log)
+        story.cluster.run(milliseconds: 2000)
+        #expect(story.members.count == 1, story.log)
     }
 
-    /// R8: all requests arrive, but n1 gets no answer. The third node is dead.
-    @Test(arguments: [nil, Ablation.deafness], [["n1", "n2"], ["n1", "n2", "n3"]])
-    func aNodeThatGetsNoAnswersGoes(without rule: Ablation?, nodes: [String]) throws {
-        let story = try Story(["n1", "n2"], others: Array(nodes.dropFirst(2)), without: rule)
-        story.cluster.crash("n3", isDark: true)
-        story.cluster.network.holds = { $0.isAnswer && $0.link == Link("n2", "n1") }
+    /// R8: all requests arrive, but n1 gets no answer. Only its row tells the others.
+    @Test(arguments: [nil, Ablation.rows]) func aNodeThatGetsNoAnswersGoes(without rule: Ablation?) throws {
+        let story = try Story(["n1", "n2", "n3"], without: rule)
+        story.cluster.network.holds = { $0.isAnswer && $0.link.to == "n1" }
         story.cluster.run(milliseconds: 6000)
-        #expect(story.members == (rule == nil ? ["n2"] : ["n1", "n2"]), story.log)
+        #expect(story.members == (rule == nil ? ["n2", "n3"] : ["n1", "n2", "n3"]), story.log)
     }
 
     /// R8: the new processes answer heartbeats, and take no entries. The primary hears of them only later.
@@ -529,7 +562,7 @@ import Testing
         story.cluster.publish(try makeMap([["n1", "n2"]]))
         story.cluster.run(milliseconds: 100)
         node.beginDraining()
-        #expect(story.cluster.run(atMost: 3000) { !node.isHandoverPending }, "n2 answers, but does not copy")
+        #expect(story.cluster.run(atMost: 4000) { !node.isHandoverPending }, "n2 answers, but does not copy")
         #expect(node.lastHeldShards == [1])
         story.cluster.registry.cutOff = []
         story.hold(.getShardContents)

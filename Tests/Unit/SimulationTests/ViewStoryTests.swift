@@ -73,7 +73,7 @@ import Testing
     /// R8: the healthy nodes cannot change the view for a long time.
     @Test(arguments: [["n1", "n2"], ["n1", "n2", "n3"]])
     func aNodeThatCannotDialOutDropsNobody(nodes: [String]) throws {
-        let (cluster, _) = try makeCluster([nodes], nodes)
+        let (cluster, _) = try makeCluster([nodes], ["n1", "n2", "n3"])
         cluster.run(milliseconds: 4000)
         cluster.network.refused = [Link("n1", "n2"), Link("n1", "n3")]
         cluster.registry.cutOff = ["n2", "n3"]

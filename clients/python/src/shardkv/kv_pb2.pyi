@@ -343,46 +343,60 @@ class GetViewRequest(_message.Message):
     def __init__(self, shard: _Optional[int] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ["incarnation", "known_change", "known_process", "node", "process", "unanswered", "wall_ms"]
+    __slots__ = ["incarnation", "known_change", "known_process", "node", "padding", "process", "wall_ms"]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     KNOWN_CHANGE_FIELD_NUMBER: _ClassVar[int]
     KNOWN_PROCESS_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
+    PADDING_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
-    UNANSWERED_FIELD_NUMBER: _ClassVar[int]
     WALL_MS_FIELD_NUMBER: _ClassVar[int]
     incarnation: int
     known_change: int
     known_process: int
     node: str
+    padding: bytes
     process: int
-    unanswered: bool
     wall_ms: int
-    def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., unanswered: bool = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., padding: _Optional[bytes] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ["change", "granted", "has_room", "incarnation", "leaving", "process", "troubled", "unflushed_ms", "views", "wall_ms"]
+    __slots__ = ["change", "copying", "disk_fails", "down", "flush_ms", "granted", "has_room", "incarnation", "late", "leaving", "memory_percent", "padding", "process", "slow", "unflushed_ms", "views", "wall_ms"]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
+    COPYING_FIELD_NUMBER: _ClassVar[int]
+    DISK_FAILS_FIELD_NUMBER: _ClassVar[int]
+    DOWN_FIELD_NUMBER: _ClassVar[int]
+    FLUSH_MS_FIELD_NUMBER: _ClassVar[int]
     GRANTED_FIELD_NUMBER: _ClassVar[int]
     HAS_ROOM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    LATE_FIELD_NUMBER: _ClassVar[int]
     LEAVING_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    PADDING_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
-    TROUBLED_FIELD_NUMBER: _ClassVar[int]
+    SLOW_FIELD_NUMBER: _ClassVar[int]
     UNFLUSHED_MS_FIELD_NUMBER: _ClassVar[int]
     VIEWS_FIELD_NUMBER: _ClassVar[int]
     WALL_MS_FIELD_NUMBER: _ClassVar[int]
     change: int
+    copying: bool
+    disk_fails: bool
+    down: _containers.RepeatedScalarFieldContainer[str]
+    flush_ms: int
     granted: bool
     has_room: bool
     incarnation: int
+    late: _containers.RepeatedScalarFieldContainer[str]
     leaving: bool
+    memory_percent: int
+    padding: bytes
     process: int
-    troubled: _containers.RepeatedScalarFieldContainer[str]
+    slow: _containers.RepeatedScalarFieldContainer[str]
     unflushed_ms: int
     views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
     wall_ms: int
-    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., unflushed_ms: _Optional[int] = ..., leaving: bool = ..., troubled: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., unflushed_ms: _Optional[int] = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ...) -> None: ...
 
 class Hello(_message.Message):
     __slots__ = ["challenge", "cluster", "map_epoch", "max_key_bytes", "max_payload_bytes", "max_value_bytes", "node", "process", "protocol_version", "registry", "registry_revision", "server_time_ms", "server_version"]
@@ -509,20 +523,22 @@ class MemoryPart(_message.Message):
     def __init__(self, name: _Optional[str] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class PeerStatus(_message.Message):
-    __slots__ = ["ended", "heard", "lost", "node", "reached", "unstable"]
+    __slots__ = ["down", "ended", "heard", "lost", "node", "reached", "unstable"]
+    DOWN_FIELD_NUMBER: _ClassVar[int]
     ENDED_FIELD_NUMBER: _ClassVar[int]
     HEARD_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     REACHED_FIELD_NUMBER: _ClassVar[int]
     UNSTABLE_FIELD_NUMBER: _ClassVar[int]
+    down: bool
     ended: bool
     heard: bool
     lost: bool
     node: str
     reached: bool
     unstable: bool
-    def __init__(self, node: _Optional[str] = ..., reached: bool = ..., heard: bool = ..., lost: bool = ..., unstable: bool = ..., ended: bool = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., reached: bool = ..., heard: bool = ..., lost: bool = ..., unstable: bool = ..., ended: bool = ..., down: bool = ...) -> None: ...
 
 class ProblemReport(_message.Message):
     __slots__ = ["kind", "nodes", "remedy", "severity", "shards", "subject", "summary"]

@@ -1,0 +1,67 @@
+/// The states of the links between a cluster's nodes, as one node knows them. A link has the worse state of its two
+/// directions. One that is neither down nor late is good, also if nothing is known of it.
+struct LinkMatrix: Sendable, Equatable {
+    /// The two ends of a link, in either order.
+    struct Link: Sendable, Hashable {
+        let first: String
+        let second: String
+
+        init(_ one: String, _ other: String) { (first, second) = (min(one, other), max(one, other)) }
+    }
+
+    /// What a member of a view proposes.
+    struct Choice: Equatable {
+        /// The members that stay.
+        var kept: Set<String>
+        /// For how many leases it first lets a better group act; 0 = there is none.
+        var waitLeases: Int
+    }
+
+    /// Smaller is better.
+    private typealias Rank = (missing: Int, down: Int, late: Int)
+
+    private(set) var down: Set<Link> = []
+    private(set) var late: Set<Link> = []
+    /// The nodes that have ended, or were never heard of. Their links say nothing of the nodes at the other ends.
+    var absent: Set<String> = []
+
+    /// Adds what one node has measured of its requests to the others.
+    mutating func add(rowOf node: String, down unreached: some Sequence<String>, late delayed: some Sequence<String>) {
+        for other in unreached where other != node { down.insert(Link(node, other)) }
+        for other in delayed where other != node { late.insert(Link(node, other)) }
+        if !late.isEmpty { late.subtract(down) }
+    }
+
+    /// Whether the node has no down link to any of the others.
+    func connects(_ node: String, to others: some Sequence<String>) -> Bool {
+        down.isEmpty || !others.contains { down.contains(Link(node, $0)) }
+    }
+
+    /// R8: the best-connected group stays.
+    ///
+    /// A group is a set of members with no down link inside. Groups rank by size, then by their nodes' down links in
+    /// the whole cluster, then by their late links. Of equal groups every node prefers the same one.
+    /// - Returns: the best group that has `node`, which must be one of `members`.
+    func choose(for node: String, among members: [String]) -> Choice {
+        let ranked = groups(among: members.sorted()).map { (group: $0, rank: rank($0, among: members)) }
+        guard let best = ranked.min(by: { $0.rank < $1.rank }),
+            let own = ranked.filter({ $0.group.contains(node) }).min(by: { $0.rank < $1.rank })
+        else { preconditionFailure("each member is in some group") }
+        return Choice(kept: Set(own.group), waitLeases: own.rank == best.rank ? 0 : 1 + own.rank.missing)
+    }
+
+    /// All groups that cannot grow, and perhaps some smaller ones: each has a node with a down link, or lacks it.
+    private func groups(among nodes: [String]) -> [[String]] {
+        guard let node = nodes.first(where: { !connects($0, to: nodes) }) else { return [nodes] }
+        return groups(among: nodes.filter { connects(node, to: [$0]) }) + groups(among: nodes.filter { $0 != node })
+    }
+
+    private func rank(_ group: [String], among members: [String]) -> Rank {
+        let ignored = absent.subtracting(members)
+        func ends(of links: Set<Link>) -> Int {
+            links.filter { !ignored.contains($0.first) && !ignored.contains($0.second) }
+                .reduce(0) { sum, link in sum + group.count { $0 == link.first || $0 == link.second } }
+        }
+        return (members.count - group.count, ends(of: down), ends(of: late))
+    }
+}

@@ -1,0 +1,125 @@
+import KVCore
+import KVSharding
+
+/// Follows over time whether the nodes of a planned cluster hold their shards, and gives the planner a condition for
+/// each. Every node does that, because any node may become the planner.
+struct NodeHistory: Sendable {
+    /// A time in which a node was silent or stalled. It goes on through short returns, so a node that flaps is replaced
+    /// too.
+    private struct Absence {
+        let since: MonotonicTime
+        /// The node has been absent for two leases or more.
+        var isLong = false
+        /// Nil = the node is absent now.
+        var returnedAt: MonotonicTime?
+    }
+
+    /// What the map and the views say of the nodes.
+    private struct Census: Equatable {
+        /// How many shards the map gives to each node that has any.
+        var shardCounts: [String: Int] = [:]
+        /// The nodes that are no members of a shard which the map gives them, though a member is in reach.
+        var lacking: Set<String> = []
+        /// Each shard has all nodes of its list as members.
+        var isWhole = true
+
+        init() {}
+
+        init(_ known: Knowledge, _ replicas: [Replica]) {
+            for replica in replicas {
+                let members = replica.view?.members.filter { !known.roster.isOver($0) }.map(\.node) ?? []
+                for name in known.roster.owners(of: replica.shard) {
+                    shardCounts[name, default: 0] += 1
+                    if members.contains(name) { continue }
+                    isWhole = false
+                    if members.contains(where: known.reaches) { lacking.insert(name) }
+                }
+            }
+        }
+    }
+
+    /// The planner has come to rest if it moves nothing for so long, in milliseconds.
+    private let restMilliseconds: UInt64
+    private var census = Census()
+    /// What the node knew at the last census, and when the next one may be.
+    private var counted = (revision: UInt64(0), change: UInt64(0), nextAt: MonotonicTime.zero)
+    private var absences: [String: Absence] = [:]
+    /// For each node that answers but does not get on with its shards, since when that is so.
+    private var stallingSince: [String: MonotonicTime] = [:]
+    /// For each node that had no shards, until when it counts as new.
+    private var newUntil: [String: MonotonicTime] = [:]
+    /// Until when this node expects its first shards; nil = it has seen no map yet.
+    private var expectsShardsUntil: MonotonicTime?
+
+    init(restMilliseconds: UInt64) { self.restMilliseconds = restMilliseconds }
+
+    /// Some replica has yet to be copied.
+    var isMoving: Bool { !census.lacking.isEmpty }
+
+    /// This node has started without shards, and the planner has not come to rest since.
+    func isAwaitingShards(_ known: Knowledge) -> Bool {
+        guard let policy = known.roster.policy, !policy.removed.contains(known.node) else { return false }
+        return !known.roster.isInMap(known.node) || known.now < expectsShardsUntil ?? .max
+    }
+
+    /// Call it at each tick.
+    /// - Parameters:
+    ///   - revision: the greatest one of the registry that the node has seen.
+    ///   - change: the node's count of view changes.
+    mutating func observe(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) {
+        guard let policy = known.roster.policy else { return self = NodeHistory(restMilliseconds: restMilliseconds) }
+        let (now, before) = (known.now, census)
+        if now >= counted.nextAt, !census.isWhole || (revision, change) != (counted.revision, counted.change) {
+            (census, counted) = (Census(known, replicas), (revision, change, now + known.times.heartbeat))
+        }
+        for name in [known.node] + known.links.calledNodes { noteAbsence(of: name, policy, known) }
+        guard !census.shardCounts.isEmpty else { return }
+
+        let restsAt = now + restMilliseconds
+        newUntil = newUntil.filter { now < $0.value }
+        if isMoving || census != before { newUntil = newUntil.mapValues { _ in restsAt } }
+        for name in [known.node] + known.links.calledNodes where census.shardCounts[name] == nil {
+            newUntil[name] = restsAt
+        }
+        guard let until = expectsShardsUntil else {
+            return expectsShardsUntil = census.shardCounts[known.node] == nil ? restsAt : .zero
+        }
+        let isCopying = census.lacking.contains { known.reaches($0) && !isStalled($0, known) }
+        if now < until, isCopying || census != before || !known.roster.isInMap(known.node) {
+            expectsShardsUntil = restsAt
+        }
+    }
+
+    func condition(of name: String, _ policy: ClusterPolicy, _ known: Knowledge) -> Planner.Condition {
+        let absence = absences[name]
+        let isOverdue = absence.map { $0.isLong && known.now >= $0.since + policy.replaceAfterMilliseconds } ?? false
+        guard known.reaches(name) else { return isOverdue && known.links.isDown(name) ? .overdue : .silent }
+        if name != known.node, !known.isStaying(name) { return .draining }
+        if isStalled(name, known) {
+            return !isOverdue ? .stalled : known.capacity(of: name).diskFails ? .diskFailed : .unfit
+        }
+        return absence != nil ? .returned : newUntil[name] != nil ? .new : .steady
+    }
+
+    /// It answers, but for two leases its disk has failed, or it has lacked a shard without copying any.
+    private func isStalled(_ name: String, _ known: Knowledge) -> Bool {
+        stallingSince[name].map { known.now >= $0 + 2 * known.times.lease } ?? false
+    }
+
+    private mutating func noteAbsence(of name: String, _ policy: ClusterPolicy, _ known: Knowledge) {
+        let (now, capacity) = (known.now, known.capacity(of: name))
+        let isStalling =
+            known.reaches(name) && (capacity.diskFails || census.lacking.contains(name) && !capacity.isCopying)
+        stallingSince[name] = isStalling ? stallingSince[name] ?? now : nil
+        if name != known.node && known.links.isDown(name) || isStalled(name, known) {
+            var absence = absences[name] ?? Absence(since: now)
+            absence.isLong = absence.isLong || now >= absence.since + 2 * known.times.lease
+            absence.returnedAt = nil
+            absences[name] = absence
+        } else if var absence = absences[name], known.reaches(name) {
+            let returnedAt = absence.returnedAt ?? now
+            absence.returnedAt = returnedAt
+            absences[name] = absence.isLong && now < returnedAt + policy.steadyAfterMilliseconds ? absence : nil
+        }
+    }
+}

@@ -1,0 +1,56 @@
+/// How far the planner is in emptying some nodes, and what keeps it from finishing.
+package struct Removal: Sendable {
+    /// The replicas that the map or the views still have on those nodes.
+    package private(set) var replicaCount = 0
+    /// Why it cannot finish without an operator, each with its remedy.
+    package private(set) var obstacles: [String] = []
+    /// The shards that have no member left, and of which those nodes may have the last copy.
+    package private(set) var lastCopies: [Int] = []
+
+    /// That of nodes which have nothing.
+    package init() {}
+
+    /// - Parameter planner: its policy has the nodes as removed.
+    /// - Throws: what its plan throws.
+    package init(of names: [String], _ planner: Planner) throws(ShardMapError) {
+        guard let map = planner.map else { return }
+        func canHold(_ name: String) -> Bool { planner.conditions[name]?.canJoin == true }
+        var (listed, blockers, isMember) = (Set<Int>(), Set<String>(), false)
+        for shard in map.shards {
+            let (owners, view) = (map.members(of: shard), planner.views[shard - 1])
+            let members = view?.members.map(\.node) ?? []
+            replicaCount += names.count { owners.contains($0) || members.contains($0) }
+            if owners.contains(where: names.contains) { listed.insert(shard) }
+            let live = members.filter { planner.conditions[$0]?.answers == true }
+            let holders = (view?.replicas ?? []).map(\.node) + (view?.former ?? []).map(\.replica.node)
+            if live.isEmpty, holders.contains(where: names.contains) { lastCopies.append(shard) }
+            // A member leaves only when all nodes of the list are members.
+            guard live.contains(where: names.contains) else { continue }
+            isMember = true
+            blockers.formUnion(
+                owners.filter { !planner.policy.removed.contains($0) && !live.contains($0) && !canHold($0) }
+            )
+        }
+        guard replicaCount > 0 else { return }
+        if !blockers.isEmpty {
+            let others = blockers.sorted(by: NaturalOrder.precedes)
+            obstacles.append(
+                "shards of \(names.listed) also lack \(others.listed): bring \(others.listed) back, or run "
+                    + "shardkv node remove \((others + names).joined(separator: " "))"
+            )
+        }
+        let reasons = try planner.plan().reasons
+        let lacksTarget = reasons.contains {
+            if case .noTarget(let shards) = $0 { !listed.isDisjoint(with: shards) } else { false }
+        }
+        for reason in reasons {
+            switch reason {
+            case .paused: break
+            case .noTarget where lacksTarget, .full where lacksTarget, .tooManySilent where isMember: break
+            default: continue
+            }
+            let (summary, remedy) = reason.words(planner.policy)
+            obstacles.append("\(summary): \(remedy)")
+        }
+    }
+}
