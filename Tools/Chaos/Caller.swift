@@ -20,10 +20,11 @@ struct Caller {
     /// - Parameter pause: the longest between two calls, in milliseconds.
     mutating func call(pause: Int) async {
         while store.recorder.isLoaded {
+            let begin = store.recorder.now
             do throws(ShardKVError) {
                 try await call()
-                store.recorder.add(call: nil)
-            } catch { store.recorder.add(call: error) }
+                store.recorder.add(call: nil, begunAt: begin)
+            } catch { store.recorder.add(call: error, begunAt: begin) }
             try? await Task.sleep(for: .milliseconds(random.number(0...pause)))
         }
     }

@@ -14,6 +14,7 @@ final class Recorder: Sendable {
         var notes: [String] = []
         var load = Span(0, 0)
         var doneWrites = 0
+        var judgedSince: UInt64 = 0
         var calls: (count: Int, errors: [String]) = (0, [])
         /// For each key, the value of each version.
         var values: [[UInt8]: [Entry.Version: [UInt8]]] = [:]
@@ -89,13 +90,19 @@ final class Recorder: Sendable {
 
     /// Counts a call that has ended.
     /// - Parameter error: nil = it succeeded.
-    func add(call error: ShardKVError?) {
+    func add(call error: ShardKVError?, begunAt begin: UInt64) {
         if let error { note("a call failed: \(error)") }
         state.withLock { state in
+            guard begin >= state.judgedSince else { return }
             state.calls.count += 1
             if let error { state.calls.errors.append("\(error)") }
         }
     }
+
+    /// Such calls may fail, and are not counted from now on. The history still has them.
+    func excuseCalls(begunBefore time: UInt64) { state.withLock { $0.judgedSince = time } }
+
+    var judgedSince: UInt64 { state.withLock { $0.judgedSince } }
 
     /// Returns how many calls have ended since the last time, and the errors of those that failed.
     func takeCalls() -> (count: Int, errors: [String]) { state.withLock { exchange(&$0.calls, with: (0, [])) } }

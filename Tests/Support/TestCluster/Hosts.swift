@@ -61,6 +61,22 @@ package final class Hosts: Sendable {
         try await run(["nft '\(script.joined(separator: "; "))'"], on: "switch")
     }
 
+    /// From now on these machines reach a port nowhere, not even on themselves; nil = they reach all.
+    package func block(port: Int?, on names: [String]) async throws {
+        let rules = port.map {
+            [
+                "add table inet faults", "add chain inet faults cuts { type filter hook input priority 0; }",
+                "add rule inet faults cuts tcp sport \($0) drop",
+                "add chain inet faults sent { type filter hook output priority 0; }",
+                "add rule inet faults sent tcp dport \($0) drop",
+            ]
+        }
+        let script = (["flush ruleset"] + (rules ?? [])).joined(separator: "; ")
+        try await withThrowingDiscardingTaskGroup { group in
+            for name in names { group.addTask { try await self.run(["nft '\(script)'"], on: name) } }
+        }
+    }
+
     private func set(_ names: [String]) -> String { "{ \(names.map { addresses[$0]! }.joined(separator: ", ")) }" }
 
     private func run(_ commands: [String], on name: String) async throws {

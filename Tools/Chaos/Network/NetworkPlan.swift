@@ -37,7 +37,8 @@ struct NetworkPlan {
                 kind: kinds[(first + index) % kinds.count],
                 node: node,
                 other: nodes.filter { $0 != node }.randomElement(using: &random)!,
-                isWide: random.chance(0.5)
+                isWide: random.chance(0.5),
+                hasRegistryOutage: index % 2 == 1
             )
         }
         lost = nodes.randomElement(using: &random)!
@@ -53,7 +54,8 @@ struct NetworkPlan {
 
 /// What is wrong with one node, or with one link, during a run.
 struct NetworkFault: CustomStringConvertible {
-    /// Their number has no common divisor with the runs of a cluster, so each kind is sometimes the last.
+    /// Their number has no common divisor with the runs of a cluster, so each kind is sometimes the last, and
+    /// comes with and without an outage of the registry.
     enum Kind: String, CaseIterable {
         case cutOff = "cut-off"
         case sendsNothing = "sends-nothing"
@@ -66,6 +68,10 @@ struct NetworkFault: CustomStringConvertible {
         case cannotBeDialled = "cannot-be-dialled"
         /// Three packets in ten are lost.
         case loss
+        /// A wrong MTU: large packets from and to the node are lost. Those of etcd pass: its leader would keep
+        /// its place, and commit nothing.
+        case losesLargePackets = "loses-large-packets"
+        case sendsNoLargePackets = "sends-no-large-packets"
         /// The node is cut off and connected again, about once a second.
         case flapping
         /// One node after the other stands still for about as long as a lease.
@@ -86,8 +92,15 @@ struct NetworkFault: CustomStringConvertible {
     let other: String
     /// The fault hits more than the traffic between nodes: that of etcd too, or that of the clients.
     let isWide: Bool
+    /// At first no node reaches etcd. The faulty node reaches it again up to a lease before the others.
+    let hasRegistryOutage: Bool
 
-    var description: String { "\(kind.rawValue) \(suspects.joined(separator: "–"))\(isWide ? ", wide" : "")" }
+    var description: String {
+        "\(kind.rawValue) \(suspects.joined(separator: "–"))\(isWide ? ", wide" : "")"
+            + (hasRegistryOutage ? ", without etcd" : "")
+    }
+
+    var needsLargeValues: Bool { kind == .losesLargePackets || kind == .sendsNoLargePackets }
 
     /// The faulty node, or the ends of the broken link. One of them may leave its shards.
     var suspects: [String] { kind == .bridge || kind == .oneWayLink ? [node, other] : [node] }
@@ -105,8 +118,11 @@ struct NetworkFault: CustomStringConvertible {
     var disturbedEtcdHosts: [String] {
         switch kind {
         case .machineDies: [node]
-        case .cutOff, .sendsNothing, .receivesNothing, .bridge, .loss, .flapping: isWide ? suspects : []
-        case .oneWayLink, .cannotDial, .cannotBeDialled, .pausesInTurn, .throttled, .clientCut: []
+        case .cutOff, .sendsNothing, .receivesNothing, .bridge, .loss, .flapping:
+            isWide ? suspects : []
+        case .oneWayLink, .cannotDial, .cannotBeDialled, .pausesInTurn, .throttled, .clientCut, .losesLargePackets,
+            .sendsNoLargePackets:
+            []
         }
     }
 
@@ -134,6 +150,8 @@ struct NetworkFault: CustomStringConvertible {
             return sent(from: [node], to: peers, [toNode] + (isWide ? ["tcp dport \(Self.etcdPort)"] : []))
         case .cannotBeDialled: return sent(from: others, to: [node], [toNode])
         case .loss: return between(others, traffic.map { "\($0) numgen random mod 10 < 3" })
+        case .losesLargePackets: return between(others, ofNodes.map { "\($0) ip length > 1400" })
+        case .sendsNoLargePackets: return sent(from: [node], to: others, ofNodes.map { "\($0) ip length > 1400" })
         case .clientCut: return between([Hosts.clients], ofNodes)
         case .machineDies: return between(everybody, [""])
         case .pausesInTurn, .throttled: return []

@@ -112,6 +112,7 @@ struct NetworkPage {
         let single = runs.filter(\.fault.isSingle)
         groups += [("with TLS", single.filter(\.plan.hasTLS)), ("with little CPU", single.filter(\.plan.hasLittleCPU))]
         groups += [("planned clusters", single.filter(\.plan.isPlanned))]
+        groups += [("with an outage of etcd", single.filter(\.fault.hasRegistryOutage))]
         let kinds = groups.filter { !$1.isEmpty }.map { name, runs in
             [
                 name, "\(runs.count)", Self.fewest(runs), Self.failed(runs), Self.longest(runs, 3),
@@ -119,7 +120,9 @@ struct NetworkPage {
             ]
         }
         let firstLines = NetworkFault.Kind.allCases.flatMap { kind in
-            let own = runs.filter { $0.fault.kind == kind && $0.fault.isBetweenNodes && !$0.isRepaired }
+            let own = runs.filter {
+                $0.fault.kind == kind && $0.fault.isBetweenNodes && !$0.isRepaired && !$0.fault.hasRegistryOutage
+            }
             return [false, true].compactMap { isWide in own.first { $0.fault.isWide == isWide } }
         }
         let columns = ["fault", "runs", "fewest healthy members", "failed calls", "longest call, ms"]
@@ -127,7 +130,8 @@ struct NetworkPage {
             # Faults of the network on real processes
 
             Each run has one fault, on three to five machines with three replicas and a three-member etcd
-            ([how it works](../testing.md#faults-of-the-network)).
+            ([how it works](../testing.md#faults-of-the-network)). Every second one begins with an outage of etcd. Its
+            calls count from five seconds after the healthy nodes reach etcd again.
 
             \(totals)
 

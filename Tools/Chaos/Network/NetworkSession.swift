@@ -8,6 +8,9 @@ internal import TestCluster
 final class NetworkSession: Sendable {
     private static let clientCount = 2
     private static let callersPerClient = 3
+    /// How long an outage of the registry lasts at most, and how long the cluster may take afterwards: five leases.
+    private static let outageSeconds = 6
+    private static let graceSeconds = 5
 
     private let plan: NetworkPlan
     private let cluster: HostedCluster
@@ -62,8 +65,8 @@ final class NetworkSession: Sendable {
 
     private func run(_ index: Int) async throws -> NetworkReport.Run {
         let (fault, isLast) = (plan.faults[index], index == plan.faults.count - 1)
-        // Such a fault may show only in the quality of links. That tells of the fault before it for ten seconds.
-        if fault.isIntermittent, index > 0 { try await Task.sleep(for: .seconds(10)) }
+        // The quality of links tells of a fault for ten seconds. The next one may show only there, or be repaired.
+        if index > 0, fault.isIntermittent || plan.isPlanned && plan.faults[index - 1].isIntermittent { try await Task.sleep(for: .seconds(10)) }
         let hitsLeader = fault.disturbedEtcdHosts.contains(try await cluster.etcdLeader())
         var run = NetworkReport.Run(plan: plan, fault: fault, timeoutSeconds: hitsLeader ? 10 : 3)
         let clients = try (1...Self.clientCount).map { _ in
@@ -77,8 +80,13 @@ final class NetworkSession: Sendable {
         copies.begin(suspects: fault.suspects)
         let begin = recorder.now
         recorder.note("run \(index + 1): \(fault)")
+        if fault.hasRegistryOutage { try await cluster.hosts.block(port: NetworkFault.etcdPort, on: plan.nodes) }
+        async let outage: Void = fault.hasRegistryOutage ? endOutage(with: fault, run: index) : ()
         // The fault outlasts the calls that it hits first, so that its end cannot save them.
-        run.status = try await endure(fault, seconds: run.timeoutSeconds + 1, run: index, mayChangeMap: isLast)
+        let excused = fault.hasRegistryOutage ? Self.outageSeconds + Self.graceSeconds + run.timeoutSeconds : 0
+        let seconds = excused + run.timeoutSeconds + 1
+        run.status = try await endure(fault, seconds: seconds, run: index, mayChangeMap: isLast)
+        try await outage
         run.isRepaired = plan.isPlanned && copies.isWhole
         if !isLast {
             try await mend(fault)
@@ -89,13 +97,25 @@ final class NetworkSession: Sendable {
         for client in clients { await client.close() }
         run.copies = copies.end()
         (run.callCount, run.failedCalls) = recorder.takeCalls()
-        run.longestCallMilliseconds = recorder.history.longestCall(since: begin)
+        run.longestCallMilliseconds = recorder.history.longestCall(since: max(begin, recorder.judgedSince))
         if isLast {
             recorder.note("\(plan.lost) is lost for good")
             await cluster.switchOff(plan.lost)
             try await mend(fault, isLost: fault.node == plan.lost)
         }
         return run
+    }
+
+    /// No shard can change its members during the outage, so only calls that begin some time after it must succeed.
+    private func endOutage(with fault: NetworkFault, run: Int) async throws {
+        var random = SeededRandom.stream(UInt64(20 + run), of: plan.seed)
+        recorder.excuseCalls(begunBefore: .max)
+        try await Task.sleep(for: .seconds(Self.outageSeconds - 1))
+        try await cluster.hosts.block(port: nil, on: [fault.node])
+        try await Task.sleep(for: .milliseconds(random.number(0...900)))
+        try await cluster.hosts.block(port: nil, on: plan.nodes.filter { $0 != fault.node })
+        recorder.note("all nodes reach etcd again")
+        recorder.excuseCalls(begunBefore: recorder.now + UInt64(Self.graceSeconds) * 1_000_000)
     }
 
     private func load(_ clients: [ShardKVClient], run: Int) async {
@@ -107,7 +127,9 @@ final class NetworkSession: Sendable {
                     let store = RecordingStore(store: client, caller: name, recorder: recorder, series: series)
                     let random = SeededRandom.stream(UInt64(1000 * (run + 1) + 10 * index + number), of: plan.seed)
                     group.addTask {
-                        var caller = Caller(store, Contents(keyCount: 30), random)
+                        var contents = Contents(keyCount: 30)
+                        if self.plan.faults[run].needsLargeValues { contents.valueBytesMax = 4096 }
+                        var caller = Caller(store, contents, random)
                         caller.writesNewKeys = true
                         await caller.call(pause: self.pauseMilliseconds)
                     }

@@ -19,13 +19,14 @@ final class Sums: Sendable {
     func increment(_ client: ShardKVClient, _ recorder: Recorder, pauseMilliseconds: Int) async {
         while recorder.isLoaded {
             for key in Self.keys where recorder.isLoaded {
+                let begin = recorder.now
                 do throws(ShardKVError) {
                     let sum = try await client.increment(key)
                     counters.withLock { $0[key, default: Counter()].results.append(sum) }
-                    recorder.add(call: nil)
+                    recorder.add(call: nil, begunAt: begin)
                 } catch {
                     if error.isIndeterminate { counters.withLock { $0[key, default: Counter()].inDoubt += 1 } }
-                    recorder.add(call: error)
+                    recorder.add(call: error, begunAt: begin)
                 }
                 try? await Task.sleep(for: .milliseconds(pauseMilliseconds / 2))
             }
