@@ -3,14 +3,13 @@
 #
 #   scripts/rolling-restart.sh URL|SHARDMAP COMMAND…
 #
-# For each node: waits until `shardkv status` says ready, then runs COMMAND, which has to end the node's server by
-# SIGTERM and start it again. {} in it is the node's name:
+# For each node: waits until all nodes serve their shards and `shardkv node may-stop` agrees. Then it runs COMMAND,
+# which has to end the node's server by SIGTERM and start it again. {} in it is the node's name:
 #
 #   scripts/rolling-restart.sh shardkv://10.0.0.1:9000,10.0.0.2:9000 ssh {} sudo systemctl restart shardkv@{}
 #
 # SIGTERM is all that a server needs: it hands its shards to the other nodes, sends its clients there, and ends. Stops,
-# and says why, where COMMAND fails or something is wrong with the cluster for ten minutes in which no
-# copy gets further.
+# and says why, if COMMAND fails, or if it has to wait for ten minutes in which no copy gets further.
 #
 # SHARDKV_BINARY=PROGRAM uses that program instead of the installed one.
 set -euo pipefail
@@ -43,7 +42,7 @@ trap 'rm -f "$map"' EXIT
 
 await_ready() {
     local status copied last="" told="" deadline=$((SECONDS + 600))
-    until status=$("$shardkv" status --wait-ready 10 "${cluster[@]}") && [ "${status%%$'\n'*}" = ready ]; do
+    until status=$("$shardkv" status --wait-ready 10 "${cluster[@]}"); do
         # A copy shows as "3 from n1 (120 keys, …)".
         copied=$(grep -oE '[0-9]+ from [^ ]+ \([0-9]+ keys' <<<"$status" || true)
         [ "$copied" = "$last" ] || deadline=$((SECONDS + 600))
@@ -57,6 +56,7 @@ await_ready() {
 
 for node in $("$shardkv" shardmap show --nodes "$map"); do
     await_ready
+    answer=$("$shardkv" node may-stop "$node" --wait 10m "${cluster[@]}") || fail "$answer"
     echo "restarting $node"
     "${@//\{\}/$node}"
 done

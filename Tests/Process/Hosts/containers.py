@@ -126,6 +126,7 @@ def try_cluster(part, engine, nodes, client, memory, ready_path):
 
     wait_ready()
     shardkv("set", "color", "green", "--timeout=30s")
+    assert admin(nodes[0], "/may-stop?wait=60") == f"{nodes[0]} may stop\n"
     report(part, "three nodes form a cluster without a map file, as a user other than root, on a read-only root")
     limits = re.findall(r"\nshardkv_(?:connection_)?memory_limit_bytes (\S+)", admin(nodes[0], "/metrics"))
     assert sum(map(float, limits)) == memory * 3 / 4, limits
@@ -260,9 +261,12 @@ def try_chart(engine):
     client = ["--nodes=kv-0.kv.store.svc.cluster.local:9000", "--tls-ca=/tls/ca.pem", "--token-file=/data/token"]
     probe = pods["kv-0"]["spec"]["containers"][0]["readinessProbe"]["httpGet"]["path"]
     try_cluster("Helm", engine, nodes, client, 2 << 30, probe)
-    run("helm", "upgrade", "kv", CHART, "--reuse-values", "--set=nodes=4")
-    eventually("a fourth pod", lambda: run("kubectl", "get", "pod", "kv-3"))
-    report("Helm", "an upgrade to four nodes makes a fourth pod")
+    values = "nodes=4,image=shardkv:next,nodeSelector.disk=ssd,podAnnotations.team=a,imagePullSecrets[0].name=pull"
+    run("helm", "upgrade", "kv", CHART, "--reuse-values", f"--set={values},tolerations[0].operator=Exists")
+    pod = json.loads(eventually("a fourth pod", lambda: run("kubectl", "get", "pod", "kv-3", "-o=json")))
+    assert pod["spec"]["nodeSelector"] == {"disk": "ssd"} and pod["metadata"]["annotations"]["team"] == "a"
+    assert pod["spec"]["imagePullSecrets"] == [{"name": "pull"}] and {"operator": "Exists"} in pod["spec"]["tolerations"]
+    report("Helm", "an upgrade to four nodes and another image makes a fourth pod, with the new scheduling values")
 
 
 def main():

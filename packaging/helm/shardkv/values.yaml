@@ -1,5 +1,7 @@
 # Push the image of scripts/package.sh to a registry of your own, and name it here.
 image: shardkv:0.1.0
+# For all pods, such as [{name: my-registry}].
+imagePullSecrets: []
 
 # A larger number adds nodes, and the cluster moves shards to them. Before you lower it, run shardkv node remove.
 nodes: 3
@@ -17,9 +19,18 @@ insecure: false
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}
+# Kubernetes lets no upgrade change these two: resize the claims themselves. Empty = the cluster's default class.
 storage: 8Gi
-# Empty = the cluster's default.
 storageClass: ""
+
+# For all pods. They spread over zones and hosts, where there are enough.
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+
+# How long a pod that is to end waits until its shards can do without it, and how long it then hands them over.
+stopWaitSeconds: 300
+drainSeconds: 60
 
 # The field of a pod that names its zone. Where pods have their node's topology labels, use
 # metadata.labels['topology.kubernetes.io/zone'].

@@ -24,6 +24,11 @@ etcd://{{ range until 3 }}{{ if . }},{{ end }}{{ include "shardkv.etcdHost" (lis
 {{- define "shardkv.podSettings" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
+{{- range $name := list "imagePullSecrets" "nodeSelector" "tolerations" }}
+{{- with get $.Values $name }}
+{{ $name }}: {{ toJson . }}
+{{- end }}
+{{- end }}
 securityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -37,9 +42,17 @@ securityContext:
 {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 {{- end }}
 
-{{/* Puts a part's pods on different hosts, where there are enough. Takes its labels. */}}
+{{/*
+Puts a part's pods in different zones and on different hosts, where there are enough. Takes its labels. As a second
+spread constraint, the hosts would not count in a cluster without zone labels.
+*/}}
 {{- define "shardkv.spread" -}}
-[{maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {{ . }}}}]
+topologySpreadConstraints:
+  - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {{ . }}}}
+affinity:
+  podAntiAffinity:
+    preferredDuringSchedulingIgnoredDuringExecution:
+      - {weight: 100, podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {{ . }}}}}
 {{- end }}
 
 {{/* Takes the root and the size. */}}

@@ -48,9 +48,10 @@ spec:
   template:
     metadata:
       labels: {{ $labels }}
+      annotations: {{ toJson (.Values.podAnnotations | default dict) }}
     spec:
       {{- include "shardkv.podSettings" . | nindent 6 }}
-      topologySpreadConstraints: {{ include "shardkv.spread" $labels }}
+      {{- include "shardkv.spread" $labels | nindent 6 }}
       containers:
         - name: etcd
           image: {{ .Values.etcd.image | quote }}

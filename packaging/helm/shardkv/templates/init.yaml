@@ -1,26 +1,31 @@
-{{- /* No hook: with --wait, a hook would wait for the nodes, which wait for it. */}}
-{{- if .Release.IsInstall }}
+{{- /*
+No hook: with --wait, a hook would wait for the nodes, which wait for it. A Job cannot change, so its name follows from
+its contents. In a cluster that exists, it changes nothing.
+*/}}
+{{- define "shardkv.init" -}}
+# etcd may need minutes for its volumes.
+backoffLimit: 100
+template:
+  metadata:
+    labels: {{ include "shardkv.labels" (list . "init") }}
+    annotations: {{ toJson (.Values.podAnnotations | default dict) }}
+  spec:
+    {{- include "shardkv.podSettings" . | nindent 4 }}
+    restartPolicy: OnFailure
+    containers:
+      - name: init
+        image: {{ .Values.image | quote }}
+        securityContext: {{ include "shardkv.containerSecurity" . }}
+        args:
+          - init
+          - --registry={{ include "shardkv.registry" . }}
+          - --nodes={{ .Values.nodes }}
+          - --replicas={{ .Values.replicas }}
+          - --shards={{ .Values.shards }}
+{{- end }}
+{{- $spec := include "shardkv.init" . }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-init
-spec:
-  # etcd may need minutes for its volumes.
-  backoffLimit: 100
-  template:
-    metadata:
-      labels: {{ include "shardkv.labels" (list . "init") }}
-    spec:
-      {{- include "shardkv.podSettings" . | nindent 6 }}
-      restartPolicy: OnFailure
-      containers:
-        - name: init
-          image: {{ .Values.image | quote }}
-          securityContext: {{ include "shardkv.containerSecurity" . }}
-          args:
-            - init
-            - --registry={{ include "shardkv.registry" . }}
-            - --nodes={{ .Values.nodes }}
-            - --replicas={{ .Values.replicas }}
-            - --shards={{ .Values.shards }}
-{{- end }}
+  name: {{ .Release.Name }}-init-{{ sha256sum $spec | trunc 6 }}
+spec: {{- $spec | nindent 2 }}

@@ -2,6 +2,9 @@
 {{- fail "set tlsSecret (docs/containers.md), or insecure=true if you trust the network" }}
 {{- end }}
 {{- $labels := include "shardkv.labels" (list . "node") }}
+{{- /* An upgrade with --reuse-values lacks the values that an earlier chart did not have. */}}
+{{- $wait := dig "stopWaitSeconds" 300 .Values.AsMap | int }}
+{{- $drain := dig "drainSeconds" 60 .Values.AsMap | int }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -39,11 +42,12 @@ spec:
   template:
     metadata:
       labels: {{ $labels }}
+      annotations: {{ toJson (.Values.podAnnotations | default dict) }}
     spec:
       {{- include "shardkv.podSettings" . | nindent 6 }}
-      topologySpreadConstraints: {{ include "shardkv.spread" $labels }}
-      # Above the time of the drain and the last flush.
-      terminationGracePeriodSeconds: 60
+      {{- include "shardkv.spread" $labels | nindent 6 }}
+      # The wait, the drain and the last flush.
+      terminationGracePeriodSeconds: {{ add $wait $drain 60 }}
       containers:
         - name: shardkv
           image: {{ .Values.image | quote }}
@@ -58,6 +62,7 @@ spec:
             - --registry={{ include "shardkv.registry" . }}
             - --admin-listen=0.0.0.0:9100
             - --grpc-listen=0.0.0.0:9101
+            - --drain-timeout={{ $drain }}s
             {{- if .Values.tlsSecret }}
             - --tls-certificate=/tls/$(POD).pem
             - --tls-key=/tls/$(POD).key
@@ -77,6 +82,9 @@ spec:
             httpGet: {path: /readyz, port: admin}
             periodSeconds: 2
             timeoutSeconds: 2
+          lifecycle:
+            preStop:
+              httpGet: {path: "/may-stop?wait={{ $wait }}", port: admin}
           livenessProbe:
             httpGet: {path: /healthz, port: admin}
             timeoutSeconds: 5
