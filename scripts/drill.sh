@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The drill: loads the reference cluster, and puts it through crashes, power cuts, a failed disk, a rolling restart, a
-# lost machine and a restore, while hundreds of clients work. It fails if an acknowledged write is missing.
+# lost machine, an exchange of all machines and a restore, while hundreds of clients work. It fails if an acknowledged
+# write is missing.
 #
 #   scripts/drill.sh [--small] [--size 2GiB] [--threads N] [--result docs/results/drill.md]
 #
@@ -8,6 +9,7 @@
 #   --size SIZE          how much data is loaded first (2GiB). It needs 4 times that in memory, and 15 times on disk
 #   --threads N          the event loops of each server
 #   --result PAGE        also write the report to this file
+#   --without-disks      the records are in memory only, so it only exchanges the machines, and takes a backup
 #   --clients N          (200)
 #   --rate N             calls a second of all clients together, at most (1000)
 #   --shards N           fewer than the default of `shardkv init` suit a debug build

@@ -42,6 +42,7 @@ def positive(text: str) -> int:
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/drill.sh", usage="see scripts/drill.sh --help", add_help=False)
     parser.add_argument("--small", action="store_true")
+    parser.add_argument("--without-disks", action="store_true")
     parser.add_argument("--size", type=size)
     for option in ("--clients", "--rate", "--threads", "--shards"):
         parser.add_argument(option, type=positive)
@@ -74,7 +75,8 @@ def run(drill: Drill) -> None:
             access = Access.to(drill.cluster)
             drill.data_bytes = drill.bulk.load(access)
             drill.load = first_cluster.enter_context(Load(access, drill.options.clients, drill.options.rate))
-        for action in steps.UNDER_LOAD:
+        actions = steps.WITHOUT_DISKS if drill.options.without_disks else steps.UNDER_LOAD
+        for action in actions:
             with step(drill, action.__doc__):
                 drill.load.resume()
                 drill.run_load()
@@ -83,7 +85,7 @@ def run(drill: Drill) -> None:
                 drill.wait_ready()
                 drill.run_load()
                 drill.ledger.record(drill.load.pause())
-                drill.check(drill.cluster, is_complete=action is steps.UNDER_LOAD[-1])
+                drill.check(drill.cluster, is_complete=action is actions[-1])
     for action in steps.AFTERWARDS:
         with step(drill, action.__doc__):
             action(drill)

@@ -27,7 +27,7 @@ def page(drill: Drill, failure: Exception | None) -> str:
     figures = [Figure(title, f"{count:,}", "0", count == 0) for title, count in counts.items()] + drill.figures
     departures = [
         f"`--{name} {value}`" for name in ("threads", "shards", "durability") if (value := vars(options)[name])
-    ]
+    ] + ["`--without-disks`"] * options.without_disks
     events = ", ".join(f"{count:,} {name}" for name, count in sorted(drill.ledger.counts.items()))
     about = f"""[The drill](../testing.md#the-drill) ran on the reference cluster{" with " * bool(departures)}\
 {", ".join(departures)}. It loaded {drill.bulk.count:,} sessions of {drill.data_bytes / 2**20:,.0f} MiB in all. Then \

@@ -9,10 +9,11 @@ from __future__ import annotations
 import signal
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from time import monotonic
 
 from drill import Drill
-from harness import Node, SimulatedDisk, eventually
+from harness import Node, SimulatedDisk, eventually, fetch
 
 Step = Callable[[Drill], None]
 MIB = 1 << 20
@@ -121,6 +122,19 @@ def replace_a_machine(drill: Drill) -> None:
     cluster.run("node", "remove", "n2")
 
 
+def exchange_all_machines(drill: Drill) -> None:
+    """new machines take the places of all old ones, in turn, by `/readyz` and SIGTERM alone"""
+    cluster = drill.cluster
+    for number, old in enumerate(list(cluster.nodes), 7):
+        new = cluster.add_node(f"n{number}")
+        cluster.start(new.name)
+        eventually(f"{new.name} is ready", partial(fetch, new.admin_url("/readyz")), drill.options.patience, pause=0.2)
+        cluster.stop(old)
+        del cluster.nodes[old]
+    # The planner cannot tell the last stop from a restart, and would wait for five minutes.
+    cluster.run("node", "remove", old)
+
+
 def back_up(drill: Drill) -> None:
     """a backup"""
     drill.backup_began_at = monotonic()
@@ -142,7 +156,10 @@ UNDER_LOAD: list[Step] = [
     cut_power_and_lose_a_host,
     fail_a_disk,
     replace_a_machine,
+    exchange_all_machines,
     back_up,
 ]
+WITHOUT_DISKS: list[Step] = [exchange_all_machines, back_up]
+"""These take the place of UNDER_LOAD in a cluster that keeps its records in memory only."""
 AFTERWARDS: list[Step] = [restore]
 """These run when the first cluster has ended, so that one machine need not hold two of them."""
