@@ -7320,7 +7320,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
   (ProtobufCMessageInit) kv__heartbeat_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[17] =
+static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[18] =
 {
   {
     "process",
@@ -7526,8 +7526,21 @@ static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "calls_crowded",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, calls_crowded),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
+  17,   /* field[17] = calls_crowded */
   4,   /* field[4] = change */
   15,   /* field[15] = copying */
   14,   /* field[14] = disk_fails */
@@ -7549,7 +7562,7 @@ static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__heartbeat_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 17 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
 {
@@ -7559,7 +7572,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
   "Kv__HeartbeatResponse",
   "kv",
   sizeof(Kv__HeartbeatResponse),
-  17,
+  18,
   kv__heartbeat_response__field_descriptors,
   kv__heartbeat_response__field_indices_by_name,
   1,  kv__heartbeat_response__number_ranges,

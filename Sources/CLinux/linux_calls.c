@@ -55,3 +55,8 @@ void linux_populate(void *address, size_t bytes) {
 }
 
 void linux_trim_heap(void) { malloc_trim(0); }
+
+void linux_unmap_large_buffers(void) {
+    mallopt(M_MMAP_THRESHOLD, 1 << 20);
+    mallopt(M_TRIM_THRESHOLD, 4 << 20);
+}

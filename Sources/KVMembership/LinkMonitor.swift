@@ -14,12 +14,13 @@ struct LinkMonitor: Sendable {
         var isDiskBehind = false
     }
 
-    /// What the planner needs to know of a node besides. Unlike a `Condition`, it concerns no shard's view.
+    /// What else a node says of its resources. Unlike a `Condition`, it concerns no shard's view.
     struct Capacity: Sendable, Equatable {
         var diskFails = false
         /// It copies a shard, and gets on with that.
         var isCopying = false
         var memoryPercent = 0
+        var hasCrowdedCalls = false
     }
 
     /// What a node has measured of its requests to the others.
@@ -193,13 +194,12 @@ struct LinkMonitor: Sendable {
         }
         rows.append((roster.node, row))
 
-        // The links of a process that has ended say nothing of the nodes at their other ends.
-        let isRunning = { [self] (name: String) in self[name].map { !roster.hasEnded($0.process) } ?? true }
         var (next, accusers) = (LinkMatrix(), [String: Int]())
         for (name, row) in rows where row != Row() {
-            next.add(rowOf: name, down: row.down.filter(isRunning), late: row.late.filter(isRunning))
+            next.add(rowOf: name, down: row.down, late: row.late)
             for other in row.slow { accusers[other, default: 0] += 1 }
         }
+        next.absent = Set(links.lazy.filter { $0.process == 0 || roster.hasEnded($0.process) }.map(\.node))
         slowNodes = Set(accusers.filter { $0.value >= 2 && 2 * $0.value >= rows.count }.keys)
         let changed = exchange(&matrix, with: next).down.symmetricDifference(next.down)
         if changed.contains(where: { next.down.contains($0) && [$0.first, $0.second].contains(roster.node) }) {

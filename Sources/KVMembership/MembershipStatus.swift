@@ -64,6 +64,11 @@ package struct MembershipStatus: Sendable {
     /// The nodes that answer most others much more slowly than the rest do.
     package var slowNodes: [String] { links.slowNodes.sorted() }
 
+    /// The call tables of some other node are short of memory.
+    package var peerHasCrowdedCalls: Bool {
+        links.calledNodes.contains { links.capacity(of: $0).hasCrowdedCalls && links.isInContact($0) }
+    }
+
     /// How far its wall clock is ahead of this node's, in milliseconds; nil = it has never answered.
     package func clockAhead(of node: String) -> Int64? { links.clockAhead(of: node) }
 

@@ -29,6 +29,9 @@ package final class MemoryBudget: Sendable {
     let connections = Atomic(0)
     let log = Atomic(0)
 
+    /// As of the last tick.
+    let peerHasCrowdedCalls = Atomic(false)
+
     /// The requests that were refused for want of working memory.
     private let refusals = Atomic(0)
     /// A bit for each of the last seconds that had one, and the state when the newest second began.
@@ -76,8 +79,10 @@ package final class MemoryBudget: Sendable {
 
     private var maxCallBytes: Int { min(256 << 20, workingBytes / 3) }
 
-    /// The call tables forget their calls early.
     var hasCrowdedCalls: Bool { calls.load(ordering: .relaxed) > maxCallBytes / 2 }
+
+    /// A replica forgets calls only when its primary does, so that does it early also for another node's sake.
+    var forgetsCallsEarly: Bool { hasCrowdedCalls || peerHasCrowdedCalls.load(ordering: .relaxed) }
 
     /// Otherwise large results are forgotten at once, so that they never cause a refusal.
     var admitsLargeResult: Bool { calls.load(ordering: .relaxed) < maxCallBytes / 4 * 3 }

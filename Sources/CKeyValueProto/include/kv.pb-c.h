@@ -681,7 +681,7 @@ struct  Kv__WatchRequest
   ProtobufCMessage base;
   ProtobufCBinaryData key;
   /*
-   * `key` is a prefix; an empty one means all keys.
+   * `key` is a prefix of at most 1,024 bytes; an empty one means all keys.
    */
   protobuf_c_boolean is_prefix;
   /*
@@ -1514,10 +1514,14 @@ struct  Kv__HeartbeatResponse
    * How full its share of memory for records is; 0 if it has no limit.
    */
   uint32_t memory_percent;
+  /*
+   * Its call tables are short of memory, so primaries should forget calls early.
+   */
+  protobuf_c_boolean calls_crowded;
 };
 #define KV__HEARTBEAT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_response__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0 }
+    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0 }
 
 
 /*

@@ -35,6 +35,9 @@ void linux_populate(void *address, size_t bytes);
 /// Gives the free pages of the heap back to the system.
 void linux_trim_heap(void);
 
+/// From now on, a large buffer goes back to the system as soon as it is freed. By default the heap learns to keep them.
+void linux_unmap_large_buffers(void);
+
 // Starts loading the cache line of an address that is read soon. Any address is allowed.
 static inline void linux_prefetch(const void *address) { __builtin_prefetch(address, 0, 3); }
 

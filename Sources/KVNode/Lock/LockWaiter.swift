@@ -76,6 +76,9 @@ final class LockWaiter: Waiter {
             guard stream.role.isPrimary, let store = stream.store,
                 lock.call.isNone || stream.calls.find(lock.call).isNew
             else { return nil }
+            if !lock.call.isNone {
+                stream.housekeeping.lockWaitsUntil = max(stream.housekeeping.lockWaitsUntil, place.waitEnd)
+            }
             let holder = store.withRecord(lock.key) { record in
                 record.hasValue(at: now) ? (isOwn: record.value.elementsEqual(lock.owner), end: record.expiresAt) : nil
             }

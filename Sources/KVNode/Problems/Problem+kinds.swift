@@ -477,7 +477,8 @@ extension Problem {
             .critical,
             nodes: [node],
             "\(node) keeps refusing requests for want of working memory, most of which is taken by \(largestPart)",
-            remedy: "look for a slow replica or disk, send less at a time, or raise --max-memory"
+            remedy: (largestPart == "calls" ? "use fewer clients" : "look for a slow replica or disk")
+                + ", send less at a time, or raise --max-memory"
         )
     }
 

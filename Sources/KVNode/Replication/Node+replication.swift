@@ -31,6 +31,7 @@ extension Node {
         tickStreams()
         if !hasRoom { reportFullMemory() }
         budget.tick(now: environment.now)
+        budget.peerHasCrowdedCalls.store(membership { $0.peerHasCrowdedCalls }, ordering: .relaxed)
         if let log {
             budget.log.store(log.records.bufferedBytes, ordering: .relaxed)
             log.records.limitBuffer(to: 2 * budget.maxUnflushedBytes)
@@ -131,7 +132,7 @@ extension Node {
         case .publish(let shard, let publication): publish(shard, publication)
         case .lease(let shard, let until): table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed)
         case .answerHeartbeat(var response):
-            response.hasRoom = hasRoom
+            (response.hasRoom, response.callsCrowded) = (hasRoom, budget.hasCrowdedCalls)
             response.unflushedMilliseconds = log?.unflushed(now: environment.now) ?? 0
             response.flushMilliseconds = Int(clamping: log?.flushMilliseconds(now: environment.now) ?? 0)
             outcome.heartbeat = response

@@ -64,7 +64,7 @@ extension NodeHandler {
         }
         dueShards.removeAll(keepingCapacity: true)
         commitQuestions?.send()
-        if let log = node.log, log.records.isBusy { log.flushSoon() }
+        if let log = node.log, log.records.isBusy, log.records.state == .healthy { log.flushSoon() }
         var dueAt = min(sender?.send(now: now) ?? .max, held.pointee.count > 0 ? deadlineCheckAt : .max)
         if let room { dueAt = min(dueAt, room.dueAt) }
         if !dueShards.isEmpty { return 0 }

@@ -60,6 +60,12 @@ struct CallTable: ~Copyable {
         var responseBytes: UInt32 = 0
     }
 
+    /// A call that comes out of order moves its client's later ones. Once so many were moved between two rounds of
+    /// housekeeping, a call that would move over a thousand more is refused.
+    private static let maxMoves = 1 << 19
+
+    /// The outcomes that such calls have moved since the last round.
+    var moveCount = 0
     private(set) var floor: UInt64 = 0
     /// The latest time at which one of its calls began; 0 = it is empty.
     private(set) var newestBegan: UInt64 = 0
@@ -101,10 +107,14 @@ struct CallTable: ~Copyable {
         return call.began <= floor ? .tooOld : .new
     }
 
-    /// What the client's open calls would take with this one; 0 = the table can note it without more memory.
+    /// What the client's open calls would take with this one; 0 = the table can note it without more memory. For a
+    /// call that is too far out of order it is more than any budget admits.
     func bytes(with call: CallID) -> Int {
         guard let client = slot(of: call.client), client.pointee.id != 0 else { return MemoryLayout<Outcome>.stride }
         let open = client.pointee.end - client.pointee.index(of: call.firstOpen)
+        if moveCount > Self.maxMoves, client.pointee.end - client.pointee.index(of: call.number) > 1024 {
+            return 1 << 40
+        }
         return open < max(1, client.pointee.capacity / 2) ? 0 : (open + 1) * MemoryLayout<Outcome>.stride
     }
 
@@ -126,7 +136,10 @@ struct CallTable: ~Copyable {
         let (outcomes, end) = (client.pointee.outcomes.unsafelyUnwrapped, client.pointee.end)
         let index = client.pointee.index(of: call.number)
         if index == end || outcomes[index].number != call.number {
-            if index < end { (outcomes + index + 1).moveInitialize(from: outcomes + index, count: end - index) }
+            if index < end {
+                (outcomes + index + 1).moveInitialize(from: outcomes + index, count: end - index)
+                moveCount += end - index
+            }
             (outcomes + index).initialize(
                 to: Outcome(number: call.number, began: call.began, version: version, response: .forgotten)
             )
@@ -184,7 +197,11 @@ struct CallTable: ~Copyable {
                 open[slots[index].end - slots[index].first] = outcome
                 slots[index].end += 1
             }
-            guard slots[index].newestBegan <= time else { continue }
+            guard slots[index].newestBegan <= time else {
+                // After a burst the client needs less room.
+                if slots[index].capacity > 8 * (slots[index].open.count + 1) { resize(slots.baseAddress! + index) }
+                continue
+            }
             if let outcomes = slots[index].outcomes {
                 deallocate(outcomes, slots[index].capacity * MemoryLayout<Outcome>.stride, counting: &tableBytes)
             }
@@ -318,14 +335,19 @@ struct CallTable: ~Copyable {
         let (open, stride) = (client.pointee.open, MemoryLayout<Outcome>.stride)
         if let outcomes = client.pointee.outcomes { memmove(outcomes, open.baseAddress!, open.count * stride) }
         (client.pointee.first, client.pointee.end) = (0, open.count)
-        guard 2 * open.count >= client.pointee.capacity else { return }
+        if 2 * open.count >= client.pointee.capacity { resize(client) }
+    }
+
+    /// Gives the client room for four times its open calls.
+    private mutating func resize(_ client: UnsafeMutablePointer<Client>) {
+        let (open, stride) = (client.pointee.open, MemoryLayout<Outcome>.stride)
         let capacity = max(1, 4 * open.count)
         let memory = allocate(capacity * stride, counting: &tableBytes)
         if let old = client.pointee.outcomes {
-            memory.copyMemory(from: old, byteCount: open.count * stride)
+            memory.copyMemory(from: old + client.pointee.first, byteCount: open.count * stride)
             deallocate(old, client.pointee.capacity * stride, counting: &tableBytes)
         }
         client.pointee.outcomes = memory.bindMemory(to: Outcome.self, capacity: capacity)
-        client.pointee.capacity = capacity
+        (client.pointee.first, client.pointee.end, client.pointee.capacity) = (0, open.count, capacity)
     }
 }

@@ -98,7 +98,13 @@ extension ShardStream {
     ) throws(Refusal) {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
         let (totals, isSingle) = (draft.totals(response, renews: renews), draft.count == 1)
-        if !write.isWitnessed, let refusal = refusal(of: totals, isSingle: isSingle) { throw refusal }
+        if !write.isWitnessed, let refusal = refusal(of: totals, isSingle: isSingle) {
+            // Its renewals fit again when the joining replica is a member.
+            if case .longEntry = refusal, draft.totals(response, renews: true).entryBytes <= settings.maxEntryBytes {
+                throw .notReady(shard: shard)
+            }
+            throw refusal
+        }
         let bytes =
             tail.count + totals.entryBytes + write.heldBytes + (draft.hasReferences ? draft.maxBytes(of: response) : 0)
         guard write.isWitnessed || settings.budget.admits(shardBytes: bytes) else { throw .overloaded }
@@ -130,6 +136,11 @@ extension ShardStream {
         switch keeps(.callTable) ? calls.find(write.call) : .new {
         case .known(let version, let kept):
             guard let response = kept.whole(in: store) else { return .refused(.tooOld(floor: calls.floor)) }
+            // The answer may have to wait, and each copy of the call then holds one.
+            let isHeld = write.isDurable || version > acknowledged
+            if isHeld, response.count > 1024, !settings.budget.admits(shardBytes: write.heldBytes + response.count) {
+                return .refused(.overloaded)
+            }
             response.withUnsafeBytes { reply?.send(encoded: $0) }
             return .done(version, isRepeated: true)
         case .tooOld: return .refused(.tooOld(floor: calls.floor))

@@ -19,6 +19,8 @@ struct Housekeeping {
     var commits = (newer: Version.none, older: Version.none)
     /// The newest entry at the last look.
     var last = Version.none
+    /// L1: until when a Lock with a call id may wait in a queue. The call table has it only afterwards.
+    var lockWaitsUntil = MonotonicTime.zero
     /// W1: the versions after which watchers' passes need all tombstones, and when each was first and last seen.
     private(set) var passes: [Version: ClosedRange<MonotonicTime>] = [:]
 
@@ -57,17 +59,17 @@ extension ShardStream {
     mutating func runHousekeeping(_ context: StreamContext) {
         housekeeping.commits = (commit, housekeeping.commits.newer)
         tail.trim()
+        calls.moveCount = 0
         calls.forgetLargeResponses { [settings] lane, began, _ in settings.lanes.isOver(lane: lane, began: began) }
         snapshots.removeAll { context.now > $0.readAt + ShardSnapshot.idleMilliseconds }
         housekeeping.forgetPasses(now: context.now)
         let earlier = exchange(&housekeeping.last, with: last)
         guard role.isPrimary else { return }
         // Forgetting is safe at any time. It only leaves the callers of older calls in doubt.
-        if settings.budget.hasCrowdedCalls, earlier <= acknowledged, hasRoom {
-            let floor = min(
-                calls.newestBegan,
-                settings.wall(at: context.now).earlier(by: Housekeeping.period).milliseconds
-            )
+        if settings.budget.forgetsCallsEarly, earlier <= acknowledged, hasRoom {
+            let hasWaiters = context.now < housekeeping.lockWaitsUntil + Housekeeping.period
+            let age = Housekeeping.period + (hasWaiters ? LockWaiter.longestWait : 0)
+            let floor = min(calls.newestBegan, settings.wall(at: context.now).earlier(by: age).milliseconds)
             if floor > calls.floor { append(floor: floor, context) }
         }
         if let sample = housekeeping.calls {

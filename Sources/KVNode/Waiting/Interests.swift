@@ -39,6 +39,10 @@ final class Interest: @unchecked Sendable {
 final class Interests: @unchecked Sendable {
     /// How long an interest outlives its last use, in milliseconds: longer than any wait.
     static let retention: UInt64 = 30_000
+    /// A write is compared with a prefix of each length, so they must be few.
+    static let maxPrefixBytes = 1024
+    /// What one write may add to all journals. The watchers of further prefixes pass over the shard instead.
+    private static let maxBytesOfWrite = 128 << 10
     private static let filterWords = 8192
     /// The filter sees only so many bytes of a prefix.
     private static let filteredBytes = 62
@@ -94,13 +98,18 @@ final class Interests: @unchecked Sendable {
             for interest in state.interests[hash] ?? [] where !interest.isPrefix && interest.matches(record.key) {
                 ring(interest)
             }
+            let limit = state.journalBytes + Self.maxBytesOfWrite
             for length in state.prefixLengths where length <= record.key.count {
                 for interest in state.interests[self.hash(record.key, length: length)] ?? [] {
                     guard interest.isPrefix, interest.key.count == length, interest.matches(record.key),
                         interest.shards.contains(shard)
                     else { continue }
                     let index = shard - interest.shards.lowerBound
-                    state.journalBytes += interest.journals[index]?.append(record, version) ?? 0
+                    let hasRoom = state.journalBytes < limit
+                    state.journalBytes +=
+                        (hasRoom
+                            ? interest.journals[index]?.append(record, version)
+                            : interest.journals[index]?.skip(version)) ?? 0
                     ring(interest)
                 }
             }

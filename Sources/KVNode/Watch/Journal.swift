@@ -38,6 +38,14 @@ struct Journal {
         return entry.bytes + change + (entries.count > Self.maxCount / 2 ? halve() : 0)
     }
 
+    /// Leaves a write out, so it begins anew after it.
+    /// - Returns: by how many bytes it has grown, which is not positive.
+    mutating func skip(_ version: Version) -> Int {
+        guard version >= from, version >= entries.last?.version ?? .none else { return 0 }
+        from = version
+        return keep([])
+    }
+
     /// Forgets the older half.
     /// - Returns: by how many bytes it has grown, which is not positive.
     mutating func halve() -> Int {

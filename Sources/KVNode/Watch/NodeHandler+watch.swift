@@ -7,6 +7,13 @@ extension NodeHandler {
     func watch(_ frame: RequestFrame, now: MonotonicTime) throws(RPCError) {
         let request = try WatchRequest(decoding: frame.payload)
         let shards = try shards(of: request.key, isPrefix: request.isPrefix, for: .watch)
+        guard !request.isPrefix || request.key.count <= Interests.maxPrefixBytes else {
+            let limit = Interests.maxPrefixBytes
+            throw RPCError(
+                .invalidArgument,
+                "the prefix has \(request.key.count) bytes (limit \(limit)): watch a shorter one"
+            )
+        }
         let check =
             UInt32(truncatingIfNeeded: request.key.withUnsafeBytes(RoutingHash.fingerprint))
             ^ (request.isPrefix ? 1 : 0)

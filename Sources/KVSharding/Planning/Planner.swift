@@ -303,7 +303,8 @@ private struct Round {
         }
     }
 
-    /// Takes replicas from nodes that leave or whose disks have failed, from lists that are too long, and from zones that have too many.
+    /// Takes replicas from nodes that leave or whose disks have failed, from lists that are too long, and from zones
+    /// that have too many.
     /// - Returns: the shards for which no node was found.
     private mutating func emptyAndSpread() -> [Int] {
         var (stuck, waiting): ([Int], [Int]) = ([], [])

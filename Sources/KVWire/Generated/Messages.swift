@@ -1081,7 +1081,7 @@ extension ScanResponse {
 /// between.
 package struct WatchRequest: GeneratedMessage, Hashable {
     package var key: [UInt8]
-    /// `key` is a prefix; an empty one means all keys.
+    /// `key` is a prefix of at most 1,024 bytes; an empty one means all keys.
     package var isPrefix: Bool
     /// Empty = begin; otherwise the cursor of the answer before, from any node. An answer to an empty cursor never waits.
     package var cursor: [UInt8]
@@ -3116,6 +3116,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var isCopying: Bool
     /// How full its share of memory for records is; 0 if it has no limit.
     package var memoryPercent: Int
+    /// Its call tables are short of memory, so primaries should forget calls early.
+    package var callsCrowded: Bool
 
     package init(
         process: UInt64 = 0,
@@ -3134,7 +3136,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         flushMilliseconds: Int = 0,
         diskFails: Bool = false,
         isCopying: Bool = false,
-        memoryPercent: Int = 0
+        memoryPercent: Int = 0,
+        callsCrowded: Bool = false
     ) {
         self.process = process
         self.incarnation = incarnation
@@ -3153,6 +3156,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.diskFails = diskFails
         self.isCopying = isCopying
         self.memoryPercent = memoryPercent
+        self.callsCrowded = callsCrowded
     }
 
     package init(_ message: Kv__HeartbeatResponse) {
@@ -3173,10 +3177,11 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.diskFails = message.disk_fails != 0
         self.isCopying = message.copying != 0
         self.memoryPercent = Int(clamping: message.memory_percent)
+        self.callsCrowded = message.calls_crowded != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 114
+        var count = 117
         count += 7 * self.views.count
         for element in self.views { count += element.maxEncodedBytes }
         count += 7 * self.down.count
@@ -3222,6 +3227,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         message.disk_fails = self.diskFails ? 1 : 0
         message.copying = self.isCopying ? 1 : 0
         message.memory_percent = UInt32(clamping: self.memoryPercent)
+        message.calls_crowded = self.callsCrowded ? 1 : 0
         return message
     }
 }

@@ -12,7 +12,11 @@ final class MemoryFollower: Sendable {
     /// The most working memory in use since the heap was last trimmed.
     private let peakBytes = Atomic(0)
 
-    init(_ limits: MemoryLimits) { self.limits = limits }
+    init(_ limits: MemoryLimits) {
+        self.limits = limits
+        // No part of the budget counts the freed buffers that the heap would keep.
+        if limits.totalBytes > 0 { linux_unmap_large_buffers() }
+    }
 
     /// Call it at each tick.
     func follow(_ node: Node, _ server: EpollServer) {

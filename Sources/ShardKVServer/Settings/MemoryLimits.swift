@@ -5,7 +5,7 @@ import KVSharding
 /// Divides `--max-memory` between the records and the reserve of the node's `MemoryBudget`.
 package struct MemoryLimits: Sendable {
     /// 0 = no limit.
-    private let totalBytes: Int
+    let totalBytes: Int
     /// Nil = it follows the working memory.
     private let chosenConnectionBytes: Int?
 

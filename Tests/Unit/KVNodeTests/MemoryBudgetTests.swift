@@ -82,4 +82,71 @@ import Testing
         }
         #expect(refused != nil && server.node.pool.allocatedBytes < 3 << 20)
     }
+
+    @Test func repeatedCallsHoldNoMoreThanNewOnes() {
+        let replicas = Replicas(memoryLimitBytes: 16 << 20)
+        replicas.store([1], [UInt8](repeating: 1, count: 500_000))
+        let touch = TouchRequest(key: [1], withValue: true, view: replicas.view, call: replicas.call())
+        let held = (0..<100).count { _ in replicas.n1.submit(touch).isWaiting }
+        #expect((2..<40).contains(held))
+    }
+
+    @Test func callsFarOutOfOrderAreRefusedForAWhile() {
+        let replicas = Replicas(members: 1)
+        func isTaken(_ number: UInt64) -> Bool {
+            var set = replicas.set([1], [])
+            (set.call.number, set.call.firstOpen) = (number, 0)
+            return replicas.n1.submit(set).response != nil
+        }
+        #expect((10_000..<14_000).allSatisfy(isTaken))
+        #expect((100..<200).contains((9000..<10_000).reversed().prefix(300).count(where: isTaken)))
+        #expect(isTaken(14_000))
+        replicas.n1.maintain(milliseconds: 2 * Housekeeping.period)
+        #expect(isTaken(1))
+    }
+
+    @Test func aClientGivesBackTheRoomOfABurst() {
+        var table = CallTable(seed: 1)
+        func note(_ number: UInt64, firstOpen: UInt64) {
+            table.note(
+                CallID(client: 1, number: number, firstOpen: firstOpen, began: 9),
+                version: Version(view: 1, count: 1),
+                nil
+            )
+        }
+        for number in 0..<2000 as Range<UInt64> { note(number, firstOpen: 0) }
+        note(2000, firstOpen: 2000)
+        table.raiseFloor(to: 1)
+        let bytes = table.bytes
+        #expect(bytes < 2000)
+    }
+
+    @Test func aPrimaryForgetsEarlyForACrowdedReplicaButNotTheCallOfAWaitingLock() {
+        let replicas = Replicas(members: 1)
+        let n1 = replicas.n1
+        func lock(_ owner: UInt8) -> LockRequest {
+            LockRequest(
+                key: [1],
+                owner: [owner],
+                ttlMilliseconds: 60_000,
+                call: replicas.call(),
+                waitMilliseconds: 10_000
+            )
+        }
+        func tidy(after milliseconds: UInt64) {
+            replicas.pass(milliseconds: milliseconds)
+            n1.node.withStream(1) { $0.runHousekeeping(n1.node.context) }
+        }
+        n1.node.budget.peerHasCrowdedCalls.store(true, ordering: .relaxed)
+        let first = lock(1)
+        _ = n1.submit(first)
+        tidy(after: 1)
+        let waiter = n1.submit(lock(2))
+        _ = n1.submit(replicas.set([2], []))
+        tidy(after: 9000)
+        _ = n1.submit(DeleteRequest(key: [1]))
+        #expect(waiter.response?.isConditionFailed == false)
+        tidy(after: 9000)
+        #expect(n1.submit(first).error?.reason == .tooOld)
+    }
 }

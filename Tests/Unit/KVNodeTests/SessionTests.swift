@@ -132,4 +132,17 @@ import Testing
         #expect(record?.0 == value && record?.1 == replicas.n1.last)
         #expect(recovery.report.files.reduce(0) { $0 + $1.bytes - 4096 } < 3000)
     }
+
+    @Test func aTransactionThatFitsOnlyAsRenewalsWaitsForAJoiningReplica() {
+        let replicas = Replicas(members: 2)
+        let limit = replicas.n1.node.table.settings.maxEntryBytes
+        let keys = (1...8).map { [UInt8($0)] }
+        for key in keys { replicas.store(key, [UInt8](repeating: 1, count: limit / 7)) }
+        replicas.publish([replicas.n1, replicas.n2], joining: [replicas.n3])
+        let touches = keys.map {
+            TransactRequest.Operation(request: .touch(TouchRequest(key: $0, ttlMilliseconds: 1000)))
+        }
+        let request = TransactRequest(then: touches, view: replicas.view, call: replicas.call())
+        #expect(replicas.n1.submit(request).error?.reason == .notReady)
+    }
 }

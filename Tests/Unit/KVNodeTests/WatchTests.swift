@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVSharding
 import KVWire
 import Synchronization
 import Testing
@@ -249,5 +250,16 @@ extension Server {
             WatchRequest(key: [1], after: version, withExisting: true),
         ]
         for request in requests { #expect(server.submit(request).error?.code == .invalidArgument) }
+    }
+
+    @Test func aLongKeyReachesNestedPrefixesWithoutACopyForEach() throws {
+        let server = Server(shardCount: 1, limits: Limits(maxKeyBytes: 4096, maxValueBytes: 1 << 20))
+        let key = String(repeating: "k", count: 1000)
+        let watches = (1...400).map { Watch(String(key.prefix($0)), at: server) }
+        for watch in watches { _ = try watch.drain() }
+        server.set(key, "1")
+        #expect(server.node.budget.journals.load(ordering: .relaxed) < 200_000)
+        for watch in watches { #expect(try watch.drain() == ["\(key)=1"]) }
+        #expect(Watch(key + key, at: server).pending.error?.code == .invalidArgument)
     }
 }
