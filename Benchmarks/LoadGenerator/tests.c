@@ -40,6 +40,8 @@ static void test_keys(void) {
 
     // FNV-1 of "key-0000000000ff".
     EXPECT(shard_of_key(255, 1000003) == 0x50a98f0b % 1000003);
+    // CLUSTER KEYSLOT key-0000000000ff
+    EXPECT(slot_range_of_key(255, 16384) == 12395);
 
     uint8_t value[100];
     write_value(7, pattern, 100, value);

@@ -62,6 +62,37 @@ static SSL *shake_hands(int socket) {
     return tls;
 }
 
+/// Sends the output of a blocking connection, which ends with one request; true if the reply is no error.
+static bool is_answered(Connection *connection, const Protocol *protocol) {
+    if (!connection_flush(connection)) return false;
+    uint8_t input[4096];
+    Reply reply = { .kind = REPLY_NOTICE };
+    for (size_t start = 0, end = 0; reply.kind == REPLY_NOTICE;) {
+        ptrdiff_t taken = protocol->decode(input + start, end - start, &reply);
+        if (taken < 0) return false;
+        start += (size_t)taken;
+        if (taken > 0) continue;
+        ptrdiff_t received = connection_receive(connection, input + end, sizeof input - end);
+        if (received <= 0) return false;
+        end += (size_t)received;
+    }
+    return reply.kind != REPLY_ERROR;
+}
+
+static void queue_preface(Connection *connection, const Protocol *protocol) {
+    if (protocol->preface_bytes == 0) return;
+    memcpy(buffer_reserve(&connection->output, protocol->preface_bytes), protocol->preface, protocol->preface_bytes);
+    connection->output.end += protocol->preface_bytes;
+}
+
+static void authenticate(Connection *connection, const char *token) {
+    uint8_t *bytes = buffer_reserve(&connection->output, strlen(token) + MAX_REQUEST_OVERHEAD);
+    connection->output.end += kv_encode_token(token, bytes);
+    if (is_answered(connection, &protocol_kv)) return;
+    fputs("load-generator: the server has refused the token\n", stderr);
+    exit(2);
+}
+
 Connection connection_open(const Options *options, uint16_t port) {
     Connection connection = { .socket = connect_to(options->host, port) };
     if (connection.socket < 0) {
@@ -69,6 +100,8 @@ Connection connection_open(const Options *options, uint16_t port) {
         exit(2);
     }
     if (options->uses_tls) connection.tls = shake_hands(connection.socket);
+    queue_preface(&connection, options->protocol);
+    if (options->token != NULL) authenticate(&connection, options->token);
     fcntl(connection.socket, F_SETFL, O_NONBLOCK);
     // In the open loop, what the server is behind by waits in the ring: a second's worth, within reason.
     uint32_t needed = options->depth;
@@ -78,11 +111,6 @@ Connection connection_open(const Options *options, uint16_t port) {
     connection.ring = calloc(size, sizeof(Waiting));
     connection.ring_mask = size - 1;
     if (connection.ring == NULL) exit(2);
-    size_t preface_bytes = options->protocol->preface_bytes;
-    if (preface_bytes > 0) {
-        memcpy(buffer_reserve(&connection.output, preface_bytes), options->protocol->preface, preface_bytes);
-        connection.output.end += preface_bytes;
-    }
     return connection;
 }
 
@@ -115,29 +143,16 @@ bool connection_has_buffered(const Connection *connection) {
 
 /// One Get over a connection of its own; true if the answer is no error.
 static bool server_answers(const Options *options) {
-    int descriptor = connect_to(options->host, options->port);
-    if (descriptor < 0) return false;
-    setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &(struct timeval){ .tv_sec = 1 }, sizeof(struct timeval));
-    RequestContext context = { 0 };
-    uint8_t request[64 + MAX_REQUEST_OVERHEAD], answer[4096];
-    size_t count = options->protocol->preface_bytes;
-    if (count > 0) memcpy(request, options->protocol->preface, count);
-    count += options->protocol->encode(&context, &(Request){ .value_bytes = 32 }, request + count);
-    bool is_answered = send(descriptor, request, count, MSG_NOSIGNAL) == (ssize_t)count;
-    Reply reply = { .kind = REPLY_NOTICE };
-    size_t start = 0, end = 0;
-    while (is_answered && reply.kind == REPLY_NOTICE) {
-        ptrdiff_t taken = options->protocol->decode(answer + start, end - start, &reply);
-        if (taken > 0) {
-            start += (size_t)taken;
-            continue;
-        }
-        ssize_t received = taken < 0 ? -1 : recv(descriptor, answer + end, sizeof answer - end, 0);
-        is_answered = received > 0;
-        end += (size_t)received;
-    }
-    close(descriptor);
-    return is_answered && reply.kind != REPLY_ERROR;
+    Connection connection = { .socket = connect_to(options->host, options->port) };
+    if (connection.socket < 0) return false;
+    setsockopt(connection.socket, SOL_SOCKET, SO_RCVTIMEO, &(struct timeval){ .tv_sec = 1 }, sizeof(struct timeval));
+    queue_preface(&connection, options->protocol);
+    uint8_t *bytes = buffer_reserve(&connection.output, MAX_REQUEST_OVERHEAD);
+    connection.output.end += options->protocol->encode(&(RequestContext){ 0 }, &(Request){ .value_bytes = 32 }, bytes);
+    bool answers = is_answered(&connection, options->protocol);
+    close(connection.socket);
+    free(connection.output.bytes);
+    return answers;
 }
 
 bool wait_for_server(const Options *options, double seconds) {

@@ -110,7 +110,8 @@ static void issue(Load *load, uint32_t client, uint64_t started) {
                         .operation = (uint8_t)operation, .is_waiting = true };
     Connection *connection = &load->connections[client * options->port_count];
     if (operation != OPERATION_GET) {
-        uint32_t shard = shard_of_key(key, options->shards);
+        uint32_t shard = load->protocol == &protocol_resp ? slot_range_of_key(key, options->shards)
+                                                          : shard_of_key(key, options->shards);
         if (options->primaries != NULL) connection += options->primaries[shard];
         waiting.series = &connection->series[shard];
         waiting.call_number = ++waiting.series->begun;
@@ -133,30 +134,40 @@ static void flush(Load *load, Connection *connection) {
     epoll_ctl(load->epoll, EPOLL_CTL_MOD, connection->socket, &event);
 }
 
-/// The closed loop's next round of one client.
-static void issue_round(Load *load, uint32_t client, uint64_t now) {
+static void flush_client(Load *load, uint32_t client) {
     uint32_t nodes = load->options->port_count;
-    for (uint32_t count = 0; count < load->options->depth && load->to_send > 0; count++) issue(load, client, now);
     for (uint32_t node = 0; node < nodes; node++) flush(load, &load->connections[client * nodes + node]);
 }
 
-/// The open loop's requests that are due by now, on the connections in turn.
+/// The closed loop's next round of one client.
+static void issue_round(Load *load, uint32_t client, uint64_t now) {
+    for (uint32_t count = 0; count < load->options->depth && load->to_send > 0; count++) issue(load, client, now);
+    flush_client(load, client);
+}
+
+/// One of the client's connections has no room for another request.
+static bool is_full(const Load *load, uint32_t client) {
+    uint32_t nodes = load->options->port_count;
+    for (uint32_t node = 0; node < nodes; node++) {
+        const Connection *connection = &load->connections[client * nodes + node];
+        if (connection->ring[connection->next & connection->ring_mask].is_waiting) return true;
+        if (connection->output.end - connection->output.start > MAX_UNSENT_BYTES) return true;
+    }
+    return false;
+}
+
+/// The open loop's requests that are due by now, of the clients in turn.
 static void issue_due(Load *load, uint64_t now) {
     uint32_t count = load->options->connections, first = load->turn, touched = 0;
     while (load->due <= (double)now && load->to_send > 0) {
-        Connection *connection = &load->connections[load->turn];
-        bool is_full = connection->ring[connection->next & connection->ring_mask].is_waiting
-            || connection->output.end - connection->output.start > MAX_UNSENT_BYTES;
-        // The server is far behind. The request stays due, and its latency goes on growing.
-        if (is_full) break;
+        // A server is far behind. The request stays due, and its latency goes on growing.
+        if (is_full(load, load->turn)) break;
         issue(load, load->turn, (uint64_t)load->due);
         load->due += load->interval;
         load->turn = (load->turn + 1) % count;
         touched++;
     }
-    for (uint32_t index = 0; index < touched && index < count; index++) {
-        flush(load, &load->connections[(first + index) % count]);
-    }
+    for (uint32_t index = 0; index < touched && index < count; index++) flush_client(load, (first + index) % count);
 }
 
 /// The request that a reply answers; NULL if none of this connection waits for it.
@@ -238,11 +249,13 @@ static void receive(Load *load, Connection *connection) {
 
 static void measure_cpu(Load *load) {
     Result *result = load->result;
-    if (load->options->pid > 0) {
-        uint64_t time = cpu_nanoseconds(load->options->pid);
-        if (time == 0) fail("no CPU time of the server's process");
-        result->server_cpu_nanoseconds = time - result->server_cpu_nanoseconds;
+    uint64_t sum = 0;
+    for (int index = 0; index < load->options->pid_count; index++) {
+        uint64_t time = cpu_nanoseconds(load->options->pids[index]);
+        if (time == 0) fail("no CPU time of a server's process");
+        sum += time;
     }
+    result->server_cpu_nanoseconds = sum - result->server_cpu_nanoseconds;
     result->generator_cpu_nanoseconds = nanoseconds_of(CLOCK_PROCESS_CPUTIME_ID) - result->generator_cpu_nanoseconds;
 }
 

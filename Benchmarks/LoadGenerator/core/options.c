@@ -16,12 +16,14 @@ static const char usage[] =
     "  wait       waits until the server answers a request\n"
     "\n"
     "options (defaults in brackets)\n"
-    "  --host ADDRESS [127.0.0.1]       --pid PID: count this process' CPU time\n"
+    "  --host ADDRESS [127.0.0.1]       --pid PID,PID,…: count the CPU time of these processes\n"
     "  --shards N [1]                   each connection counts its calls for each shard (kv)\n"
     "  --primaries N,N,…                the port of each shard's primary, in place of --shards. Each of the\n"
-    "                                   --connections is then a client that connects to every node (closed loop)\n"
+    "                                   --connections is then a client that connects to every node.\n"
+    "                                   With resp: the primaries of a Valkey Cluster, with equal ranges of slots\n"
     "  --replicas N,N,…                 with --primaries: more nodes. Gets go to any node, so all need all shards\n"
     "  --tls: speak TLS, and accept any certificate (not for wait)\n"
+    "  --token TOKEN                    each connection authenticates before the run (kv)\n"
     "  --get-percent N [100]            the other requests are Sets\n"
     "  --increment: all requests add 1 to a counter (kv, resp)\n"
     "  --keys N [100000]                --distribution uniform|zipf|sequential [uniform]\n"
@@ -70,6 +72,7 @@ enum {
     OPTION_STRIDE, OPTION_DISTRIBUTION, OPTION_VALUE_BYTES, OPTION_SIZE_SALT, OPTION_CONNECTIONS, OPTION_DEPTH,
     OPTION_RATE, OPTION_SECONDS, OPTION_WARMUP, OPTION_REQUESTS, OPTION_TTL, OPTION_TTL_SPREAD, OPTION_VIEW, OPTION_SEED,
     OPTION_TIME_LIMIT, OPTION_SHARDS, OPTION_PRIMARIES, OPTION_REPLICAS, OPTION_TLS, OPTION_INCREMENT, OPTION_HELP,
+    OPTION_TOKEN,
 };
 
 static const struct option long_options[] = {
@@ -80,6 +83,7 @@ static const struct option long_options[] = {
     { "primaries", required_argument, NULL, OPTION_PRIMARIES },
     { "replicas", required_argument, NULL, OPTION_REPLICAS },
     { "tls", no_argument, NULL, OPTION_TLS },
+    { "token", required_argument, NULL, OPTION_TOKEN },
     { "increment", no_argument, NULL, OPTION_INCREMENT },
     { "pid", required_argument, NULL, OPTION_PID },
     { "get-percent", required_argument, NULL, OPTION_GET_PERCENT },
@@ -139,8 +143,14 @@ static void apply(Options *options, int option, char *value, uint64_t *salt) {
         for (char *port; (port = strsep(&value, ",")) != NULL;) node_at(options, port);
         break;
     case OPTION_TLS: options->uses_tls = true; break;
+    case OPTION_TOKEN: options->token = value; break;
     case OPTION_INCREMENT: options->increments = true; break;
-    case OPTION_PID: options->pid = (int)whole(value, 1, 1 << 30); break;
+    case OPTION_PID:
+        for (char *pid; (pid = strsep(&value, ",")) != NULL;) {
+            if (options->pid_count == MAX_PIDS) fail("too many processes", pid);
+            options->pids[options->pid_count++] = (int)whole(pid, 1, 1 << 30);
+        }
+        break;
     case OPTION_GET_PERCENT: options->get_percent = (int)whole(value, 0, 100); break;
     case OPTION_KEYS: options->keys = whole(value, 1, many); break;
     case OPTION_FIRST: options->first = whole(value, 0, many); break;
@@ -185,7 +195,7 @@ Options options_parse(int count, char **arguments) {
         fail("--increment needs", "--protocol kv or resp");
     }
     if (options.primaries == NULL && options.port_count > 0) fail("--replicas needs", "--primaries");
-    if (options.port_count > 1 && options.rate > 0) fail("--rate needs", "one node");
+    if (options.token != NULL && options.protocol != &protocol_kv) fail("--token needs", "--protocol kv");
     if (options.port_count == 0) options.ports[options.port_count++] = options.port;
 
     if (options.command == COMMAND_LOAD || options.command == COMMAND_DELETE) {

@@ -5,7 +5,7 @@
 #include "protocol.h"
 
 enum { FRAME_HELLO = 1, FRAME_REQUEST = 2, FRAME_RESPONSE = 3, FRAME_PING = 5, FRAME_GO_AWAY = 6 };
-enum { METHOD_GET = 0, METHOD_SET = 1, METHOD_DELETE = 2, METHOD_INCREMENT = 11 };
+enum { METHOD_GET = 0, METHOD_SET = 1, METHOD_DELETE = 2, METHOD_AUTHENTICATE = 8, METHOD_INCREMENT = 11 };
 enum { WIRE_VARINT = 0, WIRE_FIXED64 = 1, WIRE_BYTES = 2 };
 enum { REQUEST_TIMEOUT_MILLISECONDS = 1000, STATUS_TOO_OLD = 9 | 3 << 8 };
 
@@ -47,6 +47,15 @@ static uint64_t ttl_milliseconds(const RequestContext *context, uint64_t key) {
     return context->ttl_milliseconds + mix(key) % (context->ttl_spread_milliseconds + 1);
 }
 
+/// Writes the header before a payload that reaches to `end`; returns the frame's length.
+static size_t finish_frame(uint8_t *bytes, const uint8_t *end, uint32_t method, uint32_t id) {
+    store32(bytes, (uint32_t)(end - bytes) - FRAME_HEADER_BYTES);
+    store32(bytes + 4, FRAME_REQUEST | method << 16);
+    store32(bytes + 8, id);
+    store32(bytes + 12, REQUEST_TIMEOUT_MILLISECONDS);
+    return (size_t)(end - bytes);
+}
+
 static size_t encode(RequestContext *context, const Request *request, uint8_t *bytes) {
     uint8_t *end = append_key(bytes + FRAME_HEADER_BYTES, request->key);
     uint32_t method = METHOD_GET;
@@ -69,11 +78,15 @@ static size_t encode(RequestContext *context, const Request *request, uint8_t *b
         end = append_varint(append_varint(end, 2, 2), 3, ttl_milliseconds(context, request->key));
         end = append_call(append_fixed64(end, 4, context->view), 5, &request->call);
     }
-    store32(bytes, (uint32_t)(end - bytes) - FRAME_HEADER_BYTES);
-    store32(bytes + 4, FRAME_REQUEST | method << 16);
-    store32(bytes + 8, request->id);
-    store32(bytes + 12, REQUEST_TIMEOUT_MILLISECONDS);
-    return (size_t)(end - bytes);
+    return finish_frame(bytes, end, method, request->id);
+}
+
+size_t kv_encode_token(const char *token, uint8_t *bytes) {
+    uint8_t *start = bytes + FRAME_HEADER_BYTES;
+    *start++ = TAG(1, WIRE_BYTES);
+    start += store_varint(start, strlen(token));
+    memcpy(start, token, strlen(token));
+    return finish_frame(bytes, start + strlen(token), METHOD_AUTHENTICATE, 0);
 }
 
 /// A GetResponse has a value (unless it is empty) and was_found (if true). The result of a write that has

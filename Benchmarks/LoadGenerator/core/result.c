@@ -10,7 +10,7 @@ void result_print(const Options *options, const Result *result) {
            options->protocol->name, options->connections, options->depth, options->rate,
            (unsigned long long)result->operations, result->seconds);
     printf(",\"ops_per_second\":%.0f", result->seconds > 0 ? (double)result->operations / result->seconds : 0);
-    if (options->pid > 0) {
+    if (options->pid_count > 0) {
         printf(",\"server_cpu_us\":%.4f,\"server_busy\":%.3f", (double)result->server_cpu_nanoseconds / 1e3 / operations,
                (double)result->server_cpu_nanoseconds / 1e9 / result->seconds);
     }

@@ -52,7 +52,7 @@ typedef struct {
     Buffer output, partial;
 } Connection;
 
-/// Connects and queues the protocol's preface. Ends the process with status 2 on failure.
+/// Connects, queues the protocol's preface, and shows the token. Ends the process with status 2 on failure.
 Connection connection_open(const Options *options, uint16_t port);
 
 /// Takes what has arrived; returns its length, or -1 if the connection has ended.

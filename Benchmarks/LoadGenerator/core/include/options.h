@@ -7,7 +7,7 @@
 #include "keys.h"
 #include "protocol.h"
 
-enum { MAX_PORTS = 8 };
+enum { MAX_PORTS = 16, MAX_PIDS = 64 };
 
 typedef enum { COMMAND_RUN, COMMAND_LOAD, COMMAND_DELETE, COMMAND_WAIT } Command;
 
@@ -22,8 +22,10 @@ typedef struct {
     /// For each shard, its primary's place in `ports`; NULL = all are at the first one.
     uint8_t *primaries;
     bool uses_tls;
-    /// The server's process, whose CPU time is counted; 0 = not counted.
-    int pid;
+    /// NULL = none.
+    const char *token;
+    /// The servers' processes, whose CPU time is counted.
+    int pids[MAX_PIDS], pid_count;
     /// Gets per hundred requests; the others are Sets.
     int get_percent;
     /// All requests add 1 to a counter.
@@ -33,7 +35,7 @@ typedef struct {
     ValueSizes value_sizes;
     /// How many clients there are, and how many requests each has in flight.
     uint32_t connections, depth;
-    /// Open loop: requests per second over all connections, to one node; 0 = closed loop.
+    /// Open loop: requests per second over all clients; 0 = closed loop.
     double rate;
     double seconds, warmup_seconds;
     /// Ends after so many requests rather than after `seconds`; 0 = by time.

@@ -76,5 +76,8 @@ extern const Protocol protocol_kv, protocol_resp, protocol_memcached, protocol_e
 /// NULL if there is none of that name.
 const Protocol *protocol_named(const char *name);
 
+/// Writes the Authenticate request, of at most the token's length + MAX_REQUEST_OVERHEAD bytes; returns its length.
+size_t kv_encode_token(const char *token, uint8_t *bytes);
+
 /// How many bytes the payload of a kv reply has.
 size_t kv_reply_payload_bytes(Operation operation, uint32_t value_bytes);
