@@ -135,7 +135,8 @@ static void test_histogram(void) {
 
 static bool is_call(const Kv__CallId *found, const CallId *call) {
     return found != NULL && found->client == call->client && found->number == call->number
-        && found->first_open == call->first_open && found->began_ms == call->began_milliseconds;
+        && found->first_open == call->first_open && found->began_ms == call->began_milliseconds
+        && found->lane == call->lane;
 }
 
 static void test_kv_requests(void) {
@@ -153,7 +154,8 @@ static void test_kv_requests(void) {
     size_t count = protocol_kv.encode(&shared, &get, frame);
     EXPECT(count == sizeof golden && memcmp(frame, golden, count) == 0);
 
-    CallId call = { .client = 77, .number = 300, .first_open = 290, .began_milliseconds = 1700000000000 };
+    CallId call = { .client = 77, .number = 300, .first_open = 290, .began_milliseconds = 1700000000000,
+                    .lane = 5 };
     Request set = { .operation = OPERATION_SET, .id = 1, .key = 3, .value_bytes = 300, .call = call };
     count = protocol_kv.encode(&shared, &set, frame);
     EXPECT(load32(frame) == count - 16 && frame[4] == 2 && load16(frame + 6) == 1 && load32(frame + 8) == 1);
@@ -170,6 +172,11 @@ static void test_kv_requests(void) {
     EXPECT(load16(frame + 6) == 2 && deletion != NULL && deletion->key.len == KEY_BYTES);
     EXPECT(deletion->view == shared.view && is_call(deletion->call, &call));
     EXPECT(deletion->base.n_unknown_fields == 0);
+    kv__delete_request__free_unpacked(deletion, NULL);
+
+    removal.operation = OPERATION_UNLOCK;
+    deletion = kv__delete_request__unpack(NULL, protocol_kv.encode(&shared, &removal, frame) - 16, frame + 16);
+    EXPECT(deletion != NULL && deletion->condition != NULL && deletion->condition->value.len == KEY_BYTES);
     kv__delete_request__free_unpacked(deletion, NULL);
 
     // The echo's request is ours, and asks for a reply of our reply's size.
@@ -207,6 +214,13 @@ static void test_kv_replies(void) {
         EXPECT(is_value(9, pattern, size, reply.bytes));
     }
     EXPECT(drip_frame(3, 0, 0, frame).kind == REPLY_DONE);
+
+    Kv__WriteResponse touched = KV__WRITE_RESPONSE__INIT;
+    touched.version = 7, touched.was_found = 1, touched.value = (ProtobufCBinaryData){ .len = 600, .data = value };
+    Reply session = drip_frame(3, 0, kv__write_response__pack(&touched, frame + 16), frame);
+    EXPECT(session.kind == REPLY_VALUE && session.count == 600 && is_value(9, pattern, 600, session.bytes));
+    touched.condition_failed = 1;
+    EXPECT(drip_frame(3, 0, kv__write_response__pack(&touched, frame + 16), frame).kind == REPLY_ERROR);
 
     Kv__Error error = KV__ERROR__INIT;
     error.message = "no room", error.server_time_ms = 3;
@@ -265,6 +279,7 @@ static void test_text_protocols(void) {
     EXPECT(drip_text(resp, "+OK\r\n").kind == REPLY_DONE);
     EXPECT(drip_text(resp, ":1\r\n").kind == REPLY_DONE);
     EXPECT(drip_text(resp, ":0\r\n").kind == REPLY_MISSING);
+    EXPECT(drip_text(resp, "*2\r\n:1\r\n:2\r\n").kind == REPLY_DONE);
     EXPECT(drip_text(resp, "-ERR no\r\n").kind == REPLY_ERROR);
     value = drip_text(memcached, "VA 5\r\na\r\nbc\r\n");
     EXPECT(value.kind == REPLY_VALUE && value.count == 5 && memcmp(value.bytes, "a\r\nbc", 5) == 0);

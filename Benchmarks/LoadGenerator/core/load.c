@@ -15,6 +15,16 @@ enum { INPUT_BYTES = 1 << 20, MAX_UNSENT_BYTES = 1 << 20, EVENTS = 256 };
 
 typedef enum { PHASE_WARMUP, PHASE_MEASURE, PHASE_DRAIN } Phase;
 
+/// The keys of an application's counters and locks begin at these indices, beyond those of its sessions.
+static const uint64_t first_counter = 1ull << 40, first_lock = 1ull << 47;
+
+typedef struct {
+    /// How many of its requests wait for a reply.
+    uint32_t in_flight;
+    /// The key of the lock that it holds; 0 = none.
+    uint64_t lock;
+} Client;
+
 typedef struct {
     const Options *options;
     const Protocol *protocol;
@@ -24,8 +34,7 @@ typedef struct {
     uint64_t random;
     /// A client's connections stand together, in the order of the ports.
     Connection *connections;
-    /// For each client, how many of its requests wait for a reply.
-    uint32_t *in_flight;
+    Client *clients;
     /// Milliseconds since 1970.
     uint64_t wall_time;
     int epoll;
@@ -46,7 +55,7 @@ static _Noreturn void fail(const char *what) {
 
 static void count_error(Load *load, const char *what, const Waiting *request, const Reply *reply) {
     if (load->result->errors++ > 0) return;
-    static const char *const names[] = { "get", "set", "delete", "increment" };
+    static const char *const names[] = { "get", "set", "delete", "increment", "touch", "lock", "unlock" };
     int count = reply->kind == REPLY_ERROR ? (int)(reply->count < 80 ? reply->count : 80) : 0;
     snprintf(
         load->result->first_error, sizeof load->result->first_error, "%s of key %llu: %s%s%.*s",
@@ -56,12 +65,15 @@ static void count_error(Load *load, const char *what, const Waiting *request, co
 }
 
 static void check(Load *load, const Waiting *request, const Reply *reply) {
+    // The replies to PEXPIRE and WAIT can only fail.
+    if (request->has_result && reply->kind != REPLY_ERROR) return;
+    bool reads = request->operation == OPERATION_GET || request->operation == OPERATION_TOUCH;
     switch (reply->kind) {
     case REPLY_TOO_OLD:
     case REPLY_ERROR: return count_error(load, "failed", request, reply);
     case REPLY_MISSING: return count_error(load, "not found", request, reply);
     case REPLY_DONE:
-        if (request->operation == OPERATION_GET) count_error(load, "not found", request, reply);
+        if (reads) count_error(load, "not found", request, reply);
         return;
     case REPLY_ECHO:
         if (reply->count != kv_reply_payload_bytes((Operation)request->operation, request->value_bytes)) {
@@ -69,7 +81,7 @@ static void check(Load *load, const Waiting *request, const Reply *reply) {
         }
         return;
     case REPLY_VALUE:
-        if (request->operation != OPERATION_GET) return count_error(load, "answered by a value", request, reply);
+        if (!reads) return count_error(load, "answered by a value", request, reply);
         if (reply->count != request->value_bytes) return count_error(load, "wrong length", request, reply);
         if (!is_value(request->key, load->context.pattern, request->value_bytes, reply->bytes)) {
             count_error(load, "wrong value", request, reply);
@@ -89,26 +101,45 @@ static void encode(Load *load, Connection *connection, uint32_t id) {
         // A number for each series: with a wrong count of shards, two of them meet in one call table.
         uint64_t client = connection->client ^ (uint64_t)(uintptr_t)series;
         request.call = (CallId){ .client = client, .number = waiting->call_number,
-                                 .first_open = series->closed + 1,
+                                 .first_open = series->closed + 1, .lane = waiting->lane,
                                  .began_milliseconds = now > series->floor ? now : series->floor + 1 };
     }
     uint8_t *bytes = buffer_reserve(&connection->output, request.value_bytes + MAX_REQUEST_OVERHEAD);
     connection->output.end += load->protocol->encode(&load->context, &request, bytes);
 }
 
+/// Chooses an application's next operation, and moves a session's key to that of a counter or a lock if it needs one.
+static Operation choose_for_application(Load *load, Client *client, uint64_t *key) {
+    if (client->lock != 0) {
+        *key = client->lock;
+        client->lock = 0;
+        return OPERATION_UNLOCK;
+    }
+    uint64_t percent = random_below(&load->random, 100);
+    if (percent < 60) return OPERATION_TOUCH;
+    if (percent < 80) return OPERATION_SET;
+    // Each lock is new, also beside those that an earlier run still holds.
+    *key = percent < 90 ? first_counter + *key : first_lock + mix(nanoseconds()) % first_lock;
+    return percent < 90 ? OPERATION_INCREMENT : OPERATION_LOCK;
+}
+
 /// A client's next request. A write goes to the primary of its shard, a Get to any node.
 static void issue(Load *load, uint32_t client, uint64_t started) {
     const Options *options = load->options;
-    Operation operation = OPERATION_SET;
-    if (load->options->command == COMMAND_DELETE) operation = OPERATION_DELETE;
-    else if (load->options->increments) operation = OPERATION_INCREMENT;
-    else if (load->options->get_percent == 100) operation = OPERATION_GET;
-    else if (load->options->get_percent > 0
-             && (int)random_below(&load->random, 100) < load->options->get_percent) operation = OPERATION_GET;
     uint64_t key = choose_key(&load->keys);
+    Operation operation = OPERATION_SET;
+    if (options->command == COMMAND_DELETE) operation = OPERATION_DELETE;
+    else if (options->is_application) operation = choose_for_application(load, &load->clients[client], &key);
+    else if (options->increments) operation = OPERATION_INCREMENT;
+    else if (options->get_percent == 100) operation = OPERATION_GET;
+    else if (options->get_percent > 0
+             && (int)random_below(&load->random, 100) < options->get_percent) operation = OPERATION_GET;
     Waiting waiting = { .started = started, .key = key, .value_bytes = value_size(&options->value_sizes, key),
                         .operation = (uint8_t)operation, .is_waiting = true };
+    if (load->protocol == &protocol_resp) waiting.extra_replies = resp_extra_commands(&load->context, operation);
     Connection *connection = &load->connections[client * options->port_count];
+    // The calls of a lane must not overlap.
+    if (options->is_application && load->clients[client].in_flight == 0) waiting.lane = connection->client;
     if (operation != OPERATION_GET) {
         uint32_t shard = load->protocol == &protocol_resp ? slot_range_of_key(key, options->shards)
                                                           : shard_of_key(key, options->shards);
@@ -120,7 +151,7 @@ static void issue(Load *load, uint32_t client, uint64_t started) {
     }
     connection->ring[connection->next & connection->ring_mask] = waiting;
     encode(load, connection, connection->next++);
-    load->in_flight[client]++;
+    load->clients[client].in_flight++;
     load->waiting++;
     load->to_send--;
 }
@@ -206,9 +237,13 @@ static void take_reply(Load *load, Connection *connection, const Reply *reply, u
         return flush(load, connection);
     }
     check(load, request, reply);
+    request->has_result = true;
+    if (request->extra_replies-- > 0) return;
     request->is_waiting = false;
     close_calls(connection);
-    load->in_flight[client_of(load, connection)]--;
+    Client *client = &load->clients[client_of(load, connection)];
+    client->in_flight--;
+    if (request->operation == OPERATION_LOCK) client->lock = request->key;
     load->waiting--;
     if (load->phase != PHASE_MEASURE) return;
     load->result->operations++;
@@ -243,7 +278,8 @@ static void receive(Load *load, Connection *connection) {
         partial->end = end - start;
     }
     uint32_t client = client_of(load, connection);
-    if (load->in_flight[client] == 0 && load->options->rate == 0 && load->to_send > 0) issue_round(load, client, now);
+    bool is_idle = load->clients[client].in_flight == 0;
+    if (is_idle && load->options->rate == 0 && load->to_send > 0) issue_round(load, client, now);
     if (received > 0 && connection_has_buffered(connection)) receive(load, connection);
 }
 
@@ -295,8 +331,8 @@ static void open_connections(Load *load) {
     setrlimit(RLIMIT_NOFILE, &limit);
     uint32_t count = options->connections * options->port_count;
     load->connections = calloc(count, sizeof(Connection));
-    load->in_flight = calloc(options->connections, sizeof(uint32_t));
-    if (load->connections == NULL || load->in_flight == NULL) fail("out of memory");
+    load->clients = calloc(options->connections, sizeof(Client));
+    if (load->connections == NULL || load->clients == NULL) fail("out of memory");
     // Not the seed: a shard would answer the calls of a second run from its table.
     uint64_t random = mix(nanoseconds()) ^ (uint64_t)getpid();
     for (uint32_t index = 0; index < count; index++) {
@@ -324,7 +360,8 @@ void load_run(const Options *options, Result *result) {
         // Not the keys' sequence: the key would decide the operation, and no Get would read what a Set wrote.
         .random = mix(~random),
         .context = { .pattern = pattern, .ttl_milliseconds = options->ttl_milliseconds,
-                     .ttl_spread_milliseconds = options->ttl_spread_milliseconds, .view = options->view },
+                     .ttl_spread_milliseconds = options->ttl_spread_milliseconds, .view = options->view,
+                     .wait = options->wait },
         .wall_time = milliseconds_since_1970(),
         .keys = key_chooser(options->distribution, options->keys, options->first, options->stride, random),
         .epoll = epoll_create1(EPOLL_CLOEXEC),

@@ -26,6 +26,9 @@ static const char usage[] =
     "  --token TOKEN                    each connection authenticates before the run (kv)\n"
     "  --get-percent N [100]            the other requests are Sets\n"
     "  --increment: all requests add 1 to a counter (kv, resp)\n"
+    "  --application                    60 % get-and-touch, 20 % Sets, 10 % increments, 10 % locks. A client that\n"
+    "                                   holds a lock releases it with its next request. Needs --ttl-ms (kv, resp)\n"
+    "  --wait none|replicas|disks       each write is followed by WAIT 2, or by WAITAOF 1 2 (resp)\n"
     "  --keys N [100000]                --distribution uniform|zipf|sequential [uniform]\n"
     "  --first N [0]                    --stride N [1]: of sequential keys\n"
     "  --value-bytes N or MIN-MAX [32]  --size-salt N [0]: another one gives each key another size\n"
@@ -72,7 +75,7 @@ enum {
     OPTION_STRIDE, OPTION_DISTRIBUTION, OPTION_VALUE_BYTES, OPTION_SIZE_SALT, OPTION_CONNECTIONS, OPTION_DEPTH,
     OPTION_RATE, OPTION_SECONDS, OPTION_WARMUP, OPTION_REQUESTS, OPTION_TTL, OPTION_TTL_SPREAD, OPTION_VIEW, OPTION_SEED,
     OPTION_TIME_LIMIT, OPTION_SHARDS, OPTION_PRIMARIES, OPTION_REPLICAS, OPTION_TLS, OPTION_INCREMENT, OPTION_HELP,
-    OPTION_TOKEN,
+    OPTION_TOKEN, OPTION_APPLICATION, OPTION_WAIT,
 };
 
 static const struct option long_options[] = {
@@ -85,6 +88,8 @@ static const struct option long_options[] = {
     { "tls", no_argument, NULL, OPTION_TLS },
     { "token", required_argument, NULL, OPTION_TOKEN },
     { "increment", no_argument, NULL, OPTION_INCREMENT },
+    { "application", no_argument, NULL, OPTION_APPLICATION },
+    { "wait", required_argument, NULL, OPTION_WAIT },
     { "pid", required_argument, NULL, OPTION_PID },
     { "get-percent", required_argument, NULL, OPTION_GET_PERCENT },
     { "keys", required_argument, NULL, OPTION_KEYS },
@@ -120,6 +125,7 @@ static uint8_t node_at(Options *options, const char *text) {
 
 static void apply(Options *options, int option, char *value, uint64_t *salt) {
     static const char *const distributions[] = { "uniform", "zipf", "sequential" };
+    static const char *const waits[] = { "none", "replicas", "disks" };
     const double many = 4294967295;
     switch (option) {
     case OPTION_PROTOCOL:
@@ -145,6 +151,8 @@ static void apply(Options *options, int option, char *value, uint64_t *salt) {
     case OPTION_TLS: options->uses_tls = true; break;
     case OPTION_TOKEN: options->token = value; break;
     case OPTION_INCREMENT: options->increments = true; break;
+    case OPTION_APPLICATION: options->is_application = true; break;
+    case OPTION_WAIT: options->wait = (Wait)index_of(value, waits, 3); break;
     case OPTION_PID:
         for (char *pid; (pid = strsep(&value, ",")) != NULL;) {
             if (options->pid_count == MAX_PIDS) fail("too many processes", pid);
@@ -191,9 +199,12 @@ Options options_parse(int count, char **arguments) {
     if (optind != count - 1) fail("expected one command", "see --help");
     options.command = (Command)index_of(arguments[optind], commands, 4);
     if (options.protocol == NULL || options.port == 0) fail("needed", "--protocol and --port");
-    if (options.increments && options.protocol != &protocol_kv && options.protocol != &protocol_resp) {
-        fail("--increment needs", "--protocol kv or resp");
+    bool has_all_operations = options.protocol == &protocol_kv || options.protocol == &protocol_resp;
+    if ((options.increments || options.is_application) && !has_all_operations) {
+        fail("--increment and --application need", "--protocol kv or resp");
     }
+    if (options.is_application && options.ttl_milliseconds == 0) fail("--application needs", "--ttl-ms");
+    if (options.wait != WAIT_NONE && options.protocol != &protocol_resp) fail("--wait needs", "--protocol resp");
     if (options.primaries == NULL && options.port_count > 0) fail("--replicas needs", "--primaries");
     if (options.token != NULL && options.protocol != &protocol_kv) fail("--token needs", "--protocol kv");
     if (options.port_count == 0) options.ports[options.port_count++] = options.port;

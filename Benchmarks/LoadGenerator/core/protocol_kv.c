@@ -6,6 +6,7 @@
 
 enum { FRAME_HELLO = 1, FRAME_REQUEST = 2, FRAME_RESPONSE = 3, FRAME_PING = 5, FRAME_GO_AWAY = 6 };
 enum { METHOD_GET = 0, METHOD_SET = 1, METHOD_DELETE = 2, METHOD_AUTHENTICATE = 8, METHOD_INCREMENT = 11 };
+enum { METHOD_TOUCH = 12, METHOD_LOCK = 14 };
 enum { WIRE_VARINT = 0, WIRE_FIXED64 = 1, WIRE_BYTES = 2 };
 enum { REQUEST_TIMEOUT_MILLISECONDS = 1000, STATUS_TOO_OLD = 9 | 3 << 8 };
 
@@ -18,8 +19,8 @@ static uint8_t *append_fixed64(uint8_t *bytes, int field, uint64_t value) {
     return bytes + 9;
 }
 
-static uint8_t *append_key(uint8_t *bytes, uint64_t index) {
-    bytes[0] = TAG(1, WIRE_BYTES);
+static uint8_t *append_key(uint8_t *bytes, int field, uint64_t index) {
+    bytes[0] = TAG(field, WIRE_BYTES);
     bytes[1] = KEY_BYTES;
     write_key(index, bytes + 2);
     return bytes + 2 + KEY_BYTES;
@@ -36,6 +37,7 @@ static uint8_t *append_call(uint8_t *bytes, int field, const CallId *call) {
     end = append_varint(end, 2, call->number);
     end = append_varint(end, 3, call->first_open);
     end = append_fixed64(end, 4, call->began_milliseconds);
+    end = append_fixed64(end, 5, call->lane);
     bytes[0] = TAG(field, WIRE_BYTES);
     bytes[1] = (uint8_t)(end - bytes - 2);
     return end;
@@ -56,10 +58,18 @@ static size_t finish_frame(uint8_t *bytes, const uint8_t *end, uint32_t method, 
     return (size_t)(end - bytes);
 }
 
+/// Fields 3 to 5, which Set, Increment, Touch and Lock have in common.
+static uint8_t *append_write(uint8_t *bytes, const RequestContext *context, const Request *request) {
+    bytes = append_varint(bytes, 3, ttl_milliseconds(context, request->key));
+    return append_call(append_fixed64(bytes, 4, context->view), 5, &request->call);
+}
+
 static size_t encode(RequestContext *context, const Request *request, uint8_t *bytes) {
-    uint8_t *end = append_key(bytes + FRAME_HEADER_BYTES, request->key);
+    uint8_t *end = append_key(bytes + FRAME_HEADER_BYTES, 1, request->key);
     uint32_t method = METHOD_GET;
-    if (request->operation == OPERATION_SET) {
+    switch (request->operation) {
+    case OPERATION_GET: break;
+    case OPERATION_SET:
         method = METHOD_SET;
         if (request->value_bytes > 0) {
             *end++ = TAG(2, WIRE_BYTES);
@@ -67,16 +77,30 @@ static size_t encode(RequestContext *context, const Request *request, uint8_t *b
             write_value(request->key, context->pattern, request->value_bytes, end);
             end += request->value_bytes;
         }
-        end = append_varint(end, 3, ttl_milliseconds(context, request->key));
-        end = append_call(append_fixed64(end, 4, context->view), 5, &request->call);
-    } else if (request->operation == OPERATION_DELETE) {
-        method = METHOD_DELETE;
-        end = append_call(append_fixed64(end, 2, context->view), 3, &request->call);
-    } else if (request->operation == OPERATION_INCREMENT) {
+        end = append_write(end, context, request);
+        break;
+    case OPERATION_INCREMENT:
         method = METHOD_INCREMENT;
         // The amount is a sint64, which has 2 for 1.
-        end = append_varint(append_varint(end, 2, 2), 3, ttl_milliseconds(context, request->key));
-        end = append_call(append_fixed64(end, 4, context->view), 5, &request->call);
+        end = append_write(append_varint(end, 2, 2), context, request);
+        break;
+    case OPERATION_TOUCH:
+        method = METHOD_TOUCH;
+        end = append_write(append_varint(end, 2, true), context, request);
+        break;
+    case OPERATION_LOCK:
+        method = METHOD_LOCK;
+        end = append_write(append_key(end, 2, request->key), context, request);
+        break;
+    case OPERATION_DELETE:
+    case OPERATION_UNLOCK:
+        method = METHOD_DELETE;
+        end = append_call(append_fixed64(end, 2, context->view), 3, &request->call);
+        if (request->operation == OPERATION_DELETE) break;
+        // The condition: the value is the owner.
+        *end++ = TAG(5, WIRE_BYTES);
+        *end++ = 2 + KEY_BYTES;
+        end = append_key(end, 4, request->key);
     }
     return finish_frame(bytes, end, method, request->id);
 }
@@ -89,14 +113,26 @@ size_t kv_encode_token(const char *token, uint8_t *bytes) {
     return finish_frame(bytes, start + strlen(token), METHOD_AUTHENTICATE, 0);
 }
 
+/// Makes a write's reply a REPLY_VALUE if a value follows the version and was_found, and ends the payload.
+static void read_touched_value(const uint8_t *payload, size_t count, Reply *reply) {
+    size_t place = 0;
+    if (place < count && payload[place] == TAG(2, WIRE_FIXED64)) place += 9;
+    if (place < count && payload[place] == TAG(3, WIRE_VARINT)) place += 2;
+    if (place >= count || payload[place++] != TAG(4, WIRE_BYTES)) return;
+    uint64_t value_bytes;
+    place += load_varint(payload + place, count - place, &value_bytes);
+    if (value_bytes != count - place) return;
+    *reply = (Reply){ .kind = REPLY_VALUE, .id = reply->id, .bytes = payload + place, .count = value_bytes };
+}
+
 /// A GetResponse has a value (unless it is empty) and was_found (if true). The result of a write that has
 /// happened is empty, or begins with the version or with was_found.
 static void read_payload(const uint8_t *payload, size_t count, Reply *reply) {
-    static const uint8_t problem[] = "no such reply";
+    static const uint8_t problem[] = "a failed condition, or no such reply";
     bool is_done = count == 0 || payload[0] == TAG(2, WIRE_FIXED64) || payload[0] == TAG(3, WIRE_VARINT);
     *reply = (Reply){ .kind = is_done ? REPLY_DONE : REPLY_ERROR, .id = reply->id,
                       .bytes = problem, .count = sizeof problem - 1 };
-    if (is_done) return;
+    if (is_done) return read_touched_value(payload, count, reply);
     const uint8_t *value = payload;
     uint64_t value_bytes = 0;
     size_t place = 0;

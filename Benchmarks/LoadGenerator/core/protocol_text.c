@@ -51,39 +51,68 @@ static ptrdiff_t decode_value(const uint8_t *bytes, size_t count, ptrdiff_t line
     return bytes[needed - 2] == '\r' ? (ptrdiff_t)needed : -1;
 }
 
+/// A RESP command's count of words and its name, which `start` has, and then the key.
+static uint8_t *append_command(uint8_t *bytes, const char *start, uint64_t key) {
+    return append(append_key(append(append(bytes, start), "\r\n$16\r\n"), key), "\r\n");
+}
+
+static uint8_t *append_ttl(uint8_t *bytes, const RequestContext *context) {
+    uint8_t digits[20];
+    uint64_t count = (uint64_t)(append_number(digits, context->ttl_milliseconds) - digits);
+    bytes = append(append_number(append(bytes, "$"), count), "\r\n");
+    return append(append_number(bytes, context->ttl_milliseconds), "\r\n");
+}
+
 static size_t encode_resp(RequestContext *context, const Request *request, uint8_t *bytes) {
     uint8_t *end = bytes;
+    uint64_t key = request->key;
+    bool expires = context->ttl_milliseconds > 0;
     switch (request->operation) {
-    case OPERATION_GET:
-        end = append_key(append(end, "*2\r\n$3\r\nGET\r\n$16\r\n"), request->key);
-        end = append(end, "\r\n");
-        break;
-    case OPERATION_DELETE:
-        end = append_key(append(end, "*2\r\n$3\r\nDEL\r\n$16\r\n"), request->key);
-        end = append(end, "\r\n");
+    case OPERATION_GET: return (size_t)(append_command(end, "*2\r\n$3\r\nGET", key) - bytes);
+    case OPERATION_DELETE: end = append_command(end, "*2\r\n$3\r\nDEL", key); break;
+    case OPERATION_SET:
+        end = append_command(end, expires ? "*5\r\n$3\r\nSET" : "*3\r\n$3\r\nSET", key);
+        end = append_number(append(end, "$"), request->value_bytes);
+        end = append_value(append(end, "\r\n"), context, request);
+        if (expires) end = append_ttl(append(end, "$2\r\nPX\r\n"), context);
         break;
     case OPERATION_INCREMENT:
-        end = append_key(append(end, "*2\r\n$4\r\nINCR\r\n$16\r\n"), request->key);
-        end = append(end, "\r\n");
+        end = append_command(end, "*2\r\n$4\r\nINCR", key);
+        if (!expires) break;
+        end = append(append_ttl(append_command(end, "*4\r\n$7\r\nPEXPIRE", key), context), "$2\r\nNX\r\n");
         break;
-    case OPERATION_SET:
-        end = append(end, context->ttl_milliseconds > 0 ? "*5" : "*3");
-        end = append_key(append(end, "\r\n$3\r\nSET\r\n$16\r\n"), request->key);
-        end = append_number(append(end, "\r\n$"), request->value_bytes);
-        end = append_value(append(end, "\r\n"), context, request);
-        if (context->ttl_milliseconds == 0) break;
-        uint8_t digits[20];
-        uint64_t count = (uint64_t)(append_number(digits, context->ttl_milliseconds) - digits);
-        end = append_number(append(end, "$2\r\nPX\r\n$"), count);
-        end = append(append_number(append(end, "\r\n"), context->ttl_milliseconds), "\r\n");
+    case OPERATION_TOUCH:
+        end = append_ttl(append(append_command(end, "*4\r\n$5\r\nGETEX", key), "$2\r\nPX\r\n"), context);
+        break;
+    case OPERATION_LOCK:
+        end = append_key(append(append_command(end, "*6\r\n$3\r\nSET", key), "$16\r\n"), key);
+        end = append_ttl(append(end, "\r\n$2\r\nNX\r\n$2\r\nPX\r\n"), context);
+        break;
+    case OPERATION_UNLOCK:
+        end = append(append_key(append(append_command(end, "*3\r\n$7\r\nDELIFEQ", key), "$16\r\n"), key), "\r\n");
     }
+    // Without a timeout, any reply but an error says that all have the write.
+    if (context->wait == WAIT_REPLICAS) end = append(end, "*3\r\n$4\r\nWAIT\r\n$1\r\n2\r\n$1\r\n0\r\n");
+    if (context->wait == WAIT_DISKS) end = append(end, "*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n0\r\n");
     return (size_t)(end - bytes);
+}
+
+uint8_t resp_extra_commands(const RequestContext *context, Operation operation) {
+    if (operation == OPERATION_GET) return 0;
+    return (operation == OPERATION_INCREMENT && context->ttl_milliseconds > 0) + (context->wait != WAIT_NONE);
 }
 
 static ptrdiff_t decode_resp(const uint8_t *bytes, size_t count, Reply *reply) {
     ptrdiff_t line = line_length(bytes, count);
     if (line < 0) return 0;
     *reply = (Reply){ .kind = REPLY_ERROR, .bytes = bytes, .count = (size_t)line };
+    if (line_starts(bytes, line, "*2")) {
+        // WAITAOF has counted the primary's disk and those of two replicas.
+        static const char all[] = "*2\r\n:1\r\n:2\r\n";
+        if (count < strlen(all)) return 0;
+        reply->kind = REPLY_DONE;
+        return memcmp(bytes, all, strlen(all)) == 0 ? (ptrdiff_t)strlen(all) : -1;
+    }
     if (line_starts(bytes, line, "$-1")) reply->kind = REPLY_MISSING;
     else if (bytes[0] == '$') return decode_value(bytes, count, line, 1, reply);
     else if (line_starts(bytes, line, "+OK")) reply->kind = REPLY_DONE;
@@ -101,7 +130,7 @@ static size_t encode_memcached(RequestContext *context, const Request *request, 
     case OPERATION_DELETE:
         end = append(append_key(append(end, "md "), request->key), "\r\n");
         break;
-    case OPERATION_INCREMENT: break;
+    default: break;
     case OPERATION_SET:
         end = append_key(append(end, "ms "), request->key);
         end = append_number(append(end, " "), request->value_bytes);

@@ -29,10 +29,12 @@ typedef struct {
     uint64_t key;
     /// Of a write.
     CallSeries *series;
-    uint64_t call_number;
+    uint64_t call_number, lane;
     uint32_t value_bytes;
     uint8_t operation;
-    bool is_waiting;
+    /// RESP: how many replies follow the one with the result.
+    uint8_t extra_replies;
+    bool is_waiting, has_result;
 } Waiting;
 
 typedef struct {

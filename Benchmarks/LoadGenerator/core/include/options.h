@@ -30,6 +30,9 @@ typedef struct {
     int get_percent;
     /// All requests add 1 to a counter.
     bool increments;
+    /// The requests are a web application's: sessions, counters and locks.
+    bool is_application;
+    Wait wait;
     uint64_t keys, first, stride;
     Distribution distribution;
     ValueSizes value_sizes;

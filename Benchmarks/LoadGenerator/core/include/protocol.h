@@ -5,11 +5,18 @@
 #include <stddef.h>
 #include <stdint.h>
 
-typedef enum { OPERATION_GET, OPERATION_SET, OPERATION_DELETE, OPERATION_INCREMENT } Operation;
+/// A Touch returns the value too. A lock's owner is its key.
+typedef enum {
+    OPERATION_GET, OPERATION_SET, OPERATION_DELETE, OPERATION_INCREMENT, OPERATION_TOUCH, OPERATION_LOCK,
+    OPERATION_UNLOCK,
+} Operation;
+
+/// The command that follows each write to Valkey: none, WAIT for two replicas, or WAITAOF for all three disks.
+typedef enum { WAIT_NONE, WAIT_REPLICAS, WAIT_DISKS } Wait;
 
 /// Names a write: CallId of kv.proto.
 typedef struct {
-    uint64_t client, number, first_open, began_milliseconds;
+    uint64_t client, number, first_open, began_milliseconds, lane;
 } CallId;
 
 typedef struct {
@@ -30,6 +37,7 @@ typedef struct {
     uint64_t ttl_spread_milliseconds;
     /// The view that writes name; 0 = none, so that any replica takes them to the primary.
     uint64_t view;
+    Wait wait;
 } RequestContext;
 
 typedef enum {
@@ -75,6 +83,9 @@ extern const Protocol protocol_kv, protocol_resp, protocol_memcached, protocol_e
 
 /// NULL if there is none of that name.
 const Protocol *protocol_named(const char *name);
+
+/// How many commands follow a RESP request's first one. Each has a reply of its own.
+uint8_t resp_extra_commands(const RequestContext *context, Operation operation);
 
 /// Writes the Authenticate request, of at most the token's length + MAX_REQUEST_OVERHEAD bytes; returns its length.
 size_t kv_encode_token(const char *token, uint8_t *bytes);
