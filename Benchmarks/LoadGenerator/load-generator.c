@@ -23,12 +23,24 @@ int main(int count, char **arguments) {
         return 2;
     }
     signal(SIGALRM, give_up);
-    alarm((unsigned)options.time_limit);
+    sigset_t next_run;
+    sigemptyset(&next_run);
+    sigaddset(&next_run, SIGUSR1);
+    sigprocmask(SIG_BLOCK, &next_run, NULL);
     // The kernel's habit of waking sleepers up to 50 µs late would be part of every open-loop latency.
     prctl(PR_SET_TIMERSLACK, 1);
 
+    // Thousands of TLS handshakes take longer than a run.
+    alarm((unsigned)options.time_limit + (options.uses_tls ? 120 : 0));
+    Load *load = load_open(&options);
     static Result result;
-    load_run(&options, &result);
-    result_print(&options, &result);
-    return result.errors == 0 ? 0 : 1;
+    for (;;) {
+        alarm((unsigned)options.time_limit);
+        load_run(load, &result);
+        alarm(0);
+        result_print(&options, &result);
+        if (result.errors > 0 || !options.repeats) return result.errors == 0 ? 0 : 1;
+        fflush(stdout);
+        sigwait(&next_run, &(int){ 0 });
+    }
 }

@@ -70,10 +70,14 @@ class GeneratorTests(unittest.TestCase):
             self.expect(cluster.nodes["n1"], 0, '"ops":300,', increment=True, keys=1, depth=4, requests=300)
             self.assertEqual(cluster.command("contents", 1, "--node", "n1").split()[1], '"300"')
 
-    def test_a_mix_reads_the_keys_that_it_writes(self) -> None:
+    def test_mixes_read_the_keys_that_they_write(self) -> None:
         with one_node() as server:
             self.expect(server, 1, "not found", keys=10, get_percent=50, requests=1000)
             self.expect(server, 0, '"get_p99_us":', keys=10, get_percent=50, requests=1000)
+            application = {"application": True, "ttl_ms": 60_000, "connections": 4, "requests": 200}
+            self.expect(server, 1, "touch of key", keys=100_000, **application)
+            with server.connected(keys=10, **application) as run:
+                self.assertEqual([run()["ops"], run()["ops"]], [200, 200])
 
 
 class FigureTests(unittest.TestCase):

@@ -13,8 +13,8 @@ import harness
 class Process(harness.Process):
     """A process with priority."""
 
-    def __init__(self, *words: object, cores: Sequence[int] = ()) -> None:
-        super().__init__(*words, cores=cores)
+    def __init__(self, *words: object, cores: Sequence[int] = (), pipe: bool = False) -> None:
+        super().__init__(*words, cores=cores, pipe=pipe)
         prefer(self.id)
 
 

@@ -25,7 +25,7 @@ typedef struct {
     uint64_t lock;
 } Client;
 
-typedef struct {
+struct Load {
     const Options *options;
     const Protocol *protocol;
     Result *result;
@@ -46,7 +46,7 @@ typedef struct {
     /// Open loop: when the next request is due, the time between two, and whose turn it is.
     double due, interval;
     uint32_t turn;
-} Load;
+};
 
 static _Noreturn void fail(const char *what) {
     fprintf(stderr, "load-generator: %s\n", what);
@@ -347,47 +347,54 @@ static void open_connections(Load *load) {
     }
 }
 
-void load_run(const Options *options, Result *result) {
+Load *load_open(const Options *options) {
+    Load *load = malloc(sizeof(Load));
     uint8_t *pattern = malloc(options->value_sizes.max + 1);
     // A reply of 64 MiB may arrive in pieces: its first part, and the next of INPUT_BYTES.
     uint8_t *input = malloc(81 * (size_t)INPUT_BYTES);
-    if (pattern == NULL || input == NULL) fail("out of memory");
+    if (load == NULL || pattern == NULL || input == NULL) fail("out of memory");
     uint64_t random = options->seed;
     for (uint32_t place = 0; place < options->value_sizes.max; place++) pattern[place] = (uint8_t)random_next(&random);
-    memset(result, 0, sizeof *result);
-    Load load = {
-        .options = options, .protocol = options->protocol, .result = result, .input = input,
+    *load = (Load){
+        .options = options, .protocol = options->protocol, .input = input,
         // Not the keys' sequence: the key would decide the operation, and no Get would read what a Set wrote.
         .random = mix(~random),
         .context = { .pattern = pattern, .ttl_milliseconds = options->ttl_milliseconds,
                      .ttl_spread_milliseconds = options->ttl_spread_milliseconds, .view = options->view,
                      .wait = options->wait },
-        .wall_time = milliseconds_since_1970(),
         .keys = key_chooser(options->distribution, options->keys, options->first, options->stride, random),
         .epoll = epoll_create1(EPOLL_CLOEXEC),
-        .to_send = options->requests > 0 ? options->requests : UINT64_MAX,
     };
-    open_connections(&load);
+    open_connections(load);
+    return load;
+}
 
+void load_run(Load *load, Result *result) {
+    const Options *options = load->options;
+    memset(result, 0, sizeof *result);
+    load->result = result;
+    load->phase = PHASE_WARMUP;
+    load->to_send = options->requests > 0 ? options->requests : UINT64_MAX;
+    load->wall_time = milliseconds_since_1970();
     uint64_t now = nanoseconds();
-    load.window_start = now + (uint64_t)(options->warmup_seconds * 1e9);
-    load.due = (double)now;
-    load.interval = options->rate > 0 ? 1e9 / options->rate : 0;
-    advance(&load, now);
+    load->window_start = now + (uint64_t)(options->warmup_seconds * 1e9);
+    load->due = (double)now;
+    load->interval = options->rate > 0 ? 1e9 / options->rate : 0;
+    advance(load, now);
     for (uint32_t index = 0; options->rate == 0 && index < options->connections; index++) {
-        issue_round(&load, index, nanoseconds());
+        issue_round(load, index, nanoseconds());
     }
-    while (advance(&load, now = nanoseconds())) {
-        load.wall_time = milliseconds_since_1970();
-        if (options->rate > 0) issue_due(&load, now);
-        struct timespec time = sleep_time(&load, now);
+    while (advance(load, now = nanoseconds())) {
+        load->wall_time = milliseconds_since_1970();
+        if (options->rate > 0) issue_due(load, now);
+        struct timespec time = sleep_time(load, now);
         struct epoll_event events[EVENTS];
-        int count = epoll_pwait2(load.epoll, events, EVENTS, &time, NULL);
+        int count = epoll_pwait2(load->epoll, events, EVENTS, &time, NULL);
         if (count < 0 && errno != EINTR) fail("epoll_pwait2 failed");
         for (int index = 0; index < count; index++) {
             Connection *connection = events[index].data.ptr;
-            if (events[index].events & EPOLLOUT) flush(&load, connection);
-            if (events[index].events & (EPOLLIN | EPOLLHUP | EPOLLERR)) receive(&load, connection);
+            if (events[index].events & EPOLLOUT) flush(load, connection);
+            if (events[index].events & (EPOLLIN | EPOLLHUP | EPOLLERR)) receive(load, connection);
         }
     }
 }

@@ -35,6 +35,7 @@ static const char usage[] =
     "  --connections N [16]             --depth N [1]\n"
     "  --rate N: requests per second    --requests N: end after so many\n"
     "  --seconds N [1]                  --warmup N [0.1]: seconds before counting\n"
+    "  --repeat: stay connected after the run; each SIGUSR1 starts another one, which prints another line\n"
     "  --ttl-ms N [0 = none]            --ttl-spread-ms N [0]: keys live up to so much longer (kv)\n"
     "  --view N [0 = none]              the view that writes name; without one a replica forwards them (kv)\n"
     "  --seed N [1]                     --time-limit SECONDS: give up [seconds + 15; load, delete: 600]\n"
@@ -75,7 +76,7 @@ enum {
     OPTION_STRIDE, OPTION_DISTRIBUTION, OPTION_VALUE_BYTES, OPTION_SIZE_SALT, OPTION_CONNECTIONS, OPTION_DEPTH,
     OPTION_RATE, OPTION_SECONDS, OPTION_WARMUP, OPTION_REQUESTS, OPTION_TTL, OPTION_TTL_SPREAD, OPTION_VIEW, OPTION_SEED,
     OPTION_TIME_LIMIT, OPTION_SHARDS, OPTION_PRIMARIES, OPTION_REPLICAS, OPTION_TLS, OPTION_INCREMENT, OPTION_HELP,
-    OPTION_TOKEN, OPTION_APPLICATION, OPTION_WAIT,
+    OPTION_TOKEN, OPTION_APPLICATION, OPTION_WAIT, OPTION_REPEAT,
 };
 
 static const struct option long_options[] = {
@@ -90,6 +91,7 @@ static const struct option long_options[] = {
     { "increment", no_argument, NULL, OPTION_INCREMENT },
     { "application", no_argument, NULL, OPTION_APPLICATION },
     { "wait", required_argument, NULL, OPTION_WAIT },
+    { "repeat", no_argument, NULL, OPTION_REPEAT },
     { "pid", required_argument, NULL, OPTION_PID },
     { "get-percent", required_argument, NULL, OPTION_GET_PERCENT },
     { "keys", required_argument, NULL, OPTION_KEYS },
@@ -153,6 +155,7 @@ static void apply(Options *options, int option, char *value, uint64_t *salt) {
     case OPTION_INCREMENT: options->increments = true; break;
     case OPTION_APPLICATION: options->is_application = true; break;
     case OPTION_WAIT: options->wait = (Wait)index_of(value, waits, 3); break;
+    case OPTION_REPEAT: options->repeats = true; break;
     case OPTION_PID:
         for (char *pid; (pid = strsep(&value, ",")) != NULL;) {
             if (options->pid_count == MAX_PIDS) fail("too many processes", pid);

@@ -19,8 +19,13 @@ typedef struct {
     uint64_t server_cpu_nanoseconds, generator_cpu_nanoseconds;
 } Result;
 
-/// Runs to the end. Ends the process with status 2 if a connection fails.
-void load_run(const Options *options, Result *result);
+typedef struct Load Load;
+
+/// Connects the clients. Ends the process with status 2 if a connection fails.
+Load *load_open(const Options *options);
+
+/// Runs to the end, and leaves the clients connected. Ends the process with status 2 if a connection fails.
+void load_run(Load *load, Result *result);
 
 /// One line of JSON on stdout.
 void result_print(const Options *options, const Result *result);
