@@ -51,21 +51,21 @@ def draw(title: str, series: Mapping[str, Points], events: Mapping[str, float] |
     return document(drawn, 330)
 
 
-def bars(title: str, rows: Mapping[str, Mapping[str, float]], unit: str) -> str:
-    """A group of bars for each row. Each group has its own scale, on which its last bar has the same length."""
-    left, height = 215, 62 + 44 * len(rows)
-    usual = 350 / max(max(values.values()) / [*values.values()][-1] for values in rows.values())
+def bars(title: str, groups: Mapping[str, Mapping[str, float]], unit: str) -> str:
+    """Named bars on one scale, in groups with a heading. The first bar of a group has a colour of its own."""
+    left, top = 285, 30
+    scale = 290 / max(value for values in groups.values() for value in values.values())
     drawn = [text(12, 22, "start", title)]
-    for place, (name, colour) in enumerate(zip(next(iter(rows.values())), COLOURS)):
-        drawn += [text(left + 110 * place, 44, "start", f"■ {name}", colour)]
-    for row, (name, values) in enumerate(rows.items()):
-        top = 58 + 44 * row
-        drawn += [text(left - 10, top + 20, "end", name)]
-        for place, (value, colour) in enumerate(zip(values.values(), COLOURS)):
-            length = usual * value / [*values.values()][-1]
-            drawn += [f'<rect x="{left}" y="{top + 17 * place}" width="{length:.1f}" height="15" fill="{colour}"/>']
-            drawn += [text(left + length + 6, top + 17 * place + 12, "start", f"{value:,.1f} {unit}")]
-    return document(drawn, height)
+    for heading, values in groups.items():
+        drawn += [f'<g font-weight="bold">{text(12, top + 22, "start", heading)}</g>']
+        top += 30
+        for place, (name, value) in enumerate(values.items()):
+            colour, length = COLOURS[min(place, 1)], scale * value
+            drawn += [text(left - 8, top + 12, "end", name)]
+            drawn += [f'<rect x="{left}" y="{top}" width="{length:.1f}" height="15" fill="{colour}"/>']
+            drawn += [text(left + length + 6, top + 12, "start", f"{value:,.0f} {unit}")]
+            top += 18
+    return document(drawn, top + 12)
 
 
 def document(drawn: list[str], height: int) -> str:

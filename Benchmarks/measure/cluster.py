@@ -1,4 +1,4 @@
-"""The clusters that are measured. They are bare, unlike the reference cluster: a figure adds what it is about."""
+"""The clusters that are measured: the reference cluster, and bare ones, to which a figure adds what it is about."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import harness
-from harness import ROOT, Network, fetch, free_port
+from harness import ROOT, Network, eventually, fetch, free_port
 from processes import Process, cores_for, prefer
 from programs import MeasureError, c_program, messages, shardkv
 from servers import Server, listed
@@ -184,6 +184,29 @@ class Cluster:
             same |= {record.split()[0] for record in set.intersection(*records)}
             different |= {record.split()[0] for record in set.union(*records) - set.intersection(*records)}
         return same, different
+
+
+class ReferenceCluster(harness.Cluster):
+    """The harness's default cluster. Its nodes share one core, and the options are theirs."""
+
+    def __init__(self, nodes: int = 3, **options: object) -> None:
+        cores, load_cores = cores_for(1)
+        super().__init__(nodes, options=options, program=shardkv(), cores=cores)
+        with self.starting():
+            self.processes = [node.process for node in self.nodes.values()]
+            for process in [*self.processes, *self.etcd.processes.values()]:
+                prefer(process.id)
+            primaries = eventually("the planned primaries lead their shards", self._primaries, pause=0.3)
+            routing = {"primaries": listed(primaries), "view": 1, "tls": True, "token": self.credentials.token}
+            self.routed = Server(self.processes[0], "kv", primaries[0], load_cores, routing)
+            """For a load whose clients send each write to its shard's primary."""
+
+    def _primaries(self) -> list[int] | None:
+        """The port of each shard's primary, unless one is still going to change."""
+        shards = self.status()["shards"]
+        if any(shard["members"][:1] != shard["wanted"][:1] for shard in shards):
+            return None
+        return [self.nodes[shard["members"][0]].port for shard in shards]
 
 
 @contextmanager

@@ -15,13 +15,14 @@ from functools import partial
 from pathlib import Path
 
 from cluster import Cluster, in_a_ring, metric
-from figures.replication import BUSY, NODES, compared, load_on, three, until_replicated, valkeys, with_cpu
+from figures.replication import BUSY, NODES, compared, load_on, load_on_valkey, three
 from harness import ROOT, eventually, free_port
 from processes import Process, cores_for
 from programs import VERSIONS, MeasureError, python_package
 from report import Report
 from samples import in_turns
 from servers import Result, result, serving
+from valkeys import Valkeys
 
 OPTIONS = {
     "rounds": (int, 7, 2, "runs of each"),
@@ -66,12 +67,11 @@ def disturb(cluster: Cluster, node: str, is_kill: bool) -> None:
 
 def counter(report: Report, options: Namespace) -> None:
     report.text("CPU of an increment of one key. Valkey answers before its two replicas have it, ShardKV afterwards.")
-    with three() as cluster, valkeys(1) as (primaries, peers):
+    with three() as cluster, Valkeys() as valkeys:
         for clients, depth in ((64, 1), (8, 8)):
             load = {"increment": True, "keys": 1, "connections": clients, "depth": depth}
-            run = partial(primaries[0].run, seconds=options.seconds, warmup=0, **load)
-            theirs = partial(with_cpu, peers, partial(until_replicated, run, primaries))
-            runs = in_turns(options.rounds, {"ShardKV": load_on(cluster, options, **load), "Valkey": theirs})
+            ours, theirs = load_on(cluster, options, **load), load_on_valkey(valkeys, options, **load)
+            runs = in_turns(options.rounds, {"ShardKV": ours, "Valkey": theirs})
             report.row({"clients × in flight": f"{clients} × {depth}", **compared(runs, "cpu_us", "µs", 1.5)})
 
 
