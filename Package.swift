@@ -60,7 +60,7 @@ let package = Package(
             "KVNode",
             [
                 "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog", "KVMembership",
-                "CKeyValueProto", "CProtobufC",
+                "CKeyValueProto", "CLinux", "CProtobufC",
             ]
         ),
         .module("KVClient", ["KVCore", "KVWire", "KVSharding"]),

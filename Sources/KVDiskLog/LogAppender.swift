@@ -37,6 +37,9 @@ package final class LogAppender: Sendable {
         append(together: CollectionOfOne(.shard(shard, event)))
     }
 
+    /// Unlike the generic function, it costs another module no look-ups of types.
+    package func append(entry: LogEntry) { append(together: CollectionOfOne(entry)) }
+
     /// Copies entries into one frame, so that the disk has all of them or none. Otherwise as `append`.
     package func append(together entries: some Collection<LogEntry>) {
         // A frame counts its padding before each record.

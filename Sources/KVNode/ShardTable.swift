@@ -71,6 +71,14 @@ struct ShardTable: @unchecked Sendable {
         now < gate(shard).pointee.readsUntil.load(ordering: .relaxed)
     }
 
+    /// - Parameter client: 0 = none.
+    @inline(__always)
+    func prefetchCall(_ part: CallTable.Prefetch, of client: UInt64, in shard: Int) {
+        guard client != 0, case let slot = slots + (shard - 1), slot.pointee.lock._unsafeTryLock() else { return }
+        slot.pointee.stream.calls.prefetch(part, of: client)
+        slot.pointee.lock._unsafeUnlock()
+    }
+
     /// Runs `body` under the shard's lock.
     /// - Returns: its result, and the event loops that the caller has to tell to look at the shard.
     @inline(__always)

@@ -20,7 +20,7 @@ struct ShardLog {
     func append(_ record: StreamEntry.Record, _ version: Version) {
         appender._withUnsafeGuaranteedRef { appender in
             if record.renewed.isNone { return appender.append(logged(record, version)) }
-            appender.append(together: CollectionOfOne(entry(record, version)))
+            appender.append(entry: entry(record, version))
         }
     }
 

@@ -81,13 +81,16 @@ extension NodeHandler {
             target.stripe.prefetchSlot(target.place.hash)
             if case .get = commands[index] {} else { target.stripe.prefetchHeader(target.place.hash) }
             target.stripe.unlock()
+            guard case .write(let mutation, _) = commands[index] else { continue }
+            table.prefetchCall(.slot, of: mutation.options.call.client, in: target.shard)
         }
         for index in 0..<count {
             guard let target = commands[index].target else { continue }
             target.stripe.lock()
             target.stripe.prefetchRecord(target.place.hash)
             target.stripe.unlock()
-            if case .get = commands[index] { continue }
+            guard case .write(let mutation, _) = commands[index] else { continue }
+            table.prefetchCall(.outcomes, of: mutation.options.call.client, in: target.shard)
             target.stripe.prefetchDigest(target.place.fingerprint)
         }
     }

@@ -52,22 +52,28 @@ extension NodeHandler {
         }
     }
 
-    /// Whether the runs are well formed. Begins to load the records that they will replace.
+    /// Whether the runs are well formed. Begins to load the records that they will replace, and their calls.
     private func checkAndPrefetch(_ runs: UnsafeRawBufferPointer) -> Bool {
         var (isValid, count) = (true, 0)
         let capacity = Self.prefetchedCount
-        return withUnsafeTemporaryAllocation(of: (stripe: Stripe, hash: UInt64).self, capacity: capacity) { found in
+        typealias Found = (stripe: Stripe, hash: UInt64, shard: Int, client: UInt64)
+        return withUnsafeTemporaryAllocation(of: Found.self, capacity: capacity) { found in
             func prefetchRecords() {
                 for index in 0..<count {
                     found[index].stripe.lock()
                     found[index].stripe.prefetchRecord(found[index].hash)
                     found[index].stripe.unlock()
+                    table.prefetchCall(.outcomes, of: found[index].client, in: found[index].shard)
                 }
                 count = 0
             }
             let isWhole = Run.forEach(in: runs) { run, entries in
                 guard run.shard >= 1, run.shard <= table.shardCount else { return isValid = false }
                 let store = runs.count > 4 * StreamEntry.headerBytes ? table.store(Int(run.shard)) : nil
+                // With many shards, most runs have one entry.
+                var client =
+                    entries.count < StreamEntry.headerBytes
+                    ? 0 : StreamEntry(start: entries.baseAddress!).header.call.client
                 let isWhole = StreamEntry.check(entries) { record in
                     if record.key.count > Limits.largestPayloadBytes { isValid = false }
                     let hash = pool.hash(record.key)
@@ -76,7 +82,11 @@ extension NodeHandler {
                     stripe.prefetchSlot(hash)
                     stripe.prefetchHeader(hash)
                     stripe.unlock()
-                    found.initializeElement(at: count, to: (stripe, hash))
+                    table.prefetchCall(.slot, of: client, in: Int(run.shard))
+                    found.initializeElement(
+                        at: count,
+                        to: (stripe, hash, Int(run.shard), Swift.exchange(&client, with: 0))
+                    )
                     count += 1
                     if count == capacity { prefetchRecords() }
                 }

@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 import KVCore
 import KVStorage
@@ -105,6 +106,19 @@ struct CallTable: ~Copyable {
             }
         }
         return call.began <= floor ? .tooOld : .new
+    }
+
+    /// What `prefetch` loads. The outcomes are found through the slot, so they come second.
+    enum Prefetch { case slot, outcomes }
+
+    /// Begins to load what the next call of a client will need.
+    @inline(__always)
+    func prefetch(_ part: Prefetch, of id: UInt64) {
+        guard let base = slots.baseAddress else { return }
+        if part == .slot { return linux_prefetch(base + hash(id) & (slots.count - 1)) }
+        guard let client = slot(of: id), let outcomes = client.pointee.outcomes else { return }
+        linux_prefetch(outcomes + client.pointee.first)
+        linux_prefetch(outcomes + client.pointee.end)
     }
 
     /// What the client's open calls would take with this one; 0 = the table can note it without more memory. For a
