@@ -61,7 +61,11 @@ extension ProcessTests {
             let lines = try await chaos("--network", "--runs", "100", "--show-schedule").text.split(separator: "\n")
             let faults = lines.filter { !$0.hasPrefix("seed") && !$0.hasSuffix("lost for good") }
             let kinds = Dictionary(grouping: faults) { $0.prefix { $0 != " " } }
-            #expect(faults.count == 100 && kinds.count == 13 && kinds.values.allSatisfy { $0.count >= 7 }, "\(lines)")
+            #expect(faults.count == 100 && kinds.count == 15, "\(lines)")
+            for runs in kinds.values {
+                let outages = runs.count { $0.hasSuffix("without etcd") }
+                #expect(outages >= 3 && runs.count - outages >= 3, "\(runs)")
+            }
             #expect((12...13).contains(lines.count { $0.contains("TLS") }))
         }
 

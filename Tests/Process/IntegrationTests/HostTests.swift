@@ -32,7 +32,7 @@ extension ProcessTests {
             cluster.server("n2").signal(SIGKILL)
             try await eventually("a write") { try await cluster.set("k", "v").exitCode == 0 }
             cluster.server("n1").signal(SIGTERM)
-            #expect(try await cluster.server("n1").finish().exitCode == 0)
+            #expect(try await cluster.server("n1").finish().exitCode == 3, "it had the last copy")
         }
 
         @Test func theServiceManagerHearsOfReadinessAndOfTheEnd() async throws {

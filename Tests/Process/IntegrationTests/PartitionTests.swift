@@ -109,7 +109,8 @@ extension ProcessTests {
             try await eventually("the other replica has the writes") {
                 living.state.withLock { $0.bytes } > bytesBefore + 2000 * "key1000value".utf8.count
             }
-            _ = try await duringTenHeartbeats()
+            // Heartbeats are padded for three leases after a link has gone down.
+            for _ in 1...2 { _ = try await duringTenHeartbeats() }
             writers.close()
             let later = try await duringTenHeartbeats()
             #expect(later[0] < 100 && later[1] < 2000 && later[2] < 20_000, "Stores, connections, bytes: \(later)")

@@ -19,7 +19,7 @@ extension ProcessTests {
                 #expect(try await shardkv("set", "color", "green", "--nodes", address).exitCode == 0)
                 #expect(try await RunningProcess(words, environment: place.environment).finish().exitCode == 2)
                 server.signal(SIGTERM)
-                #expect(try await server.finish().exitCode == 0)
+                #expect(try await server.finish().exitCode == (keepsData ? 0 : 3))
             }
         }
     }

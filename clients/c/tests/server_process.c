@@ -86,5 +86,6 @@ bool server_stop(server_process *self) {
     kill(self->process, SIGTERM);
     waitpid(self->process, &status, 0);
     nftw(self->directory, remove_entry, 8, FTW_DEPTH | FTW_PHYS);
-    return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+    /* 3 says that the last copy of some records ended with the server, which has no disk. */
+    return WIFEXITED(status) && (WEXITSTATUS(status) == 0 || WEXITSTATUS(status) == 3);
 }

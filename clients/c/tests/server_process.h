@@ -16,7 +16,7 @@ typedef struct {
 /* Starts `binary` as the only node of a map with two shards; it serves when this returns. */
 server_process server_start(const char *binary);
 bool server_is_alive(const server_process *self);
-/* Ends it with SIGTERM; returns whether it left with exit code 0. */
+/* Ends it with SIGTERM; returns whether it stopped in order. */
 bool server_stop(server_process *self);
 
 #endif
