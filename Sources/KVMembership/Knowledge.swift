@@ -32,6 +32,7 @@ struct Knowledge: Sendable {
     var node: String { roster.node }
     var now: MonotonicTime { links.now }
     var isLeaving: Bool { drain != nil }
+    var isPlannerPaused: Bool { wall.milliseconds < roster.policy?.pausedUntilMilliseconds ?? 0 }
 
     func keeps(_ rule: MembershipRule) -> Bool { disabled.isEmpty || !disabled.contains(rule) }
 
@@ -40,6 +41,12 @@ struct Knowledge: Sendable {
 
     /// It is another node that has answered lately, and is not about to end.
     func isStaying(_ name: String) -> Bool { links.isInContact(name) && !links.condition(of: name).isLeaving }
+
+    /// This process is about to end, and some node has neither answered since then nor fallen silent. It may be dead.
+    var awaitsAnswers: Bool {
+        guard let drain else { return false }
+        return links.calledNodes.contains { links.isInContact($0) && !links.hasAnswered($0, since: drain.lowerBound) }
+    }
 
     func capacity(of name: String) -> LinkMonitor.Capacity { name == node ? capacity : links.capacity(of: name) }
 

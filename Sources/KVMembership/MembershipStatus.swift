@@ -179,8 +179,8 @@ package struct MembershipStatus: Sendable {
         }.map(\.shard)
     }
 
-    /// This node has started without shards, and the planner may still be giving it its share.
-    package var isAwaitingShards: Bool { planning.isAwaitingShards(known) }
+    /// Nil = this node has started with shards, or the planner has given it its share.
+    package var awaitedShare: AwaitedShare? { planning.awaitedShare(known) }
 
     // MARK: Shutdown
 

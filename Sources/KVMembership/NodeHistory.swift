@@ -1,6 +1,11 @@
 import KVCore
 import KVSharding
 
+/// Why a new node lacks its share of the shards.
+package enum AwaitedShare: Sendable {
+    case coming, plannerIsPaused, nodeIsRemoved
+}
+
 /// Follows over time whether the nodes of a planned cluster hold their shards, and gives the planner a condition for
 /// each. Every node does that, because any node may become the planner.
 struct NodeHistory: Sendable {
@@ -56,10 +61,12 @@ struct NodeHistory: Sendable {
     /// Some replica has yet to be copied.
     var isMoving: Bool { !census.lacking.isEmpty }
 
-    /// This node has started without shards, and the planner has not come to rest since.
-    func isAwaitingShards(_ known: Knowledge) -> Bool {
-        guard let policy = known.roster.policy, !policy.removed.contains(known.node) else { return false }
-        return !known.roster.isInMap(known.node) || known.now < expectsShardsUntil ?? .max
+    /// This node has started without shards, and the planner has not come to rest since. Nil = that is not so.
+    func awaitedShare(_ known: Knowledge) -> AwaitedShare? {
+        guard let policy = known.roster.policy,
+            !known.roster.isInMap(known.node) || known.now < expectsShardsUntil ?? .max
+        else { return nil }
+        return policy.removed.contains(known.node) ? .nodeIsRemoved : known.isPlannerPaused ? .plannerIsPaused : .coming
     }
 
     /// Call it at each tick.
@@ -85,7 +92,7 @@ struct NodeHistory: Sendable {
             return expectsShardsUntil = census.shardCounts[known.node] == nil ? restsAt : .zero
         }
         let isCopying = census.lacking.contains { known.reaches($0) && !isStalled($0, known) }
-        if now < until, isCopying || census != before || !known.roster.isInMap(known.node) {
+        if now < until, isCopying || census != before || !known.roster.isInMap(known.node) || known.isPlannerPaused {
             expectsShardsUntil = restsAt
         }
     }

@@ -41,7 +41,7 @@ struct PlanningSchedule: Sendable {
     private var roundAt: MonotonicTime
     /// That of the last round, if it had nothing to do, and until when that counts.
     private var settled: (situation: Situation, until: MonotonicTime)?
-    /// The nodes that were about to end at the last tick.
+    /// The nodes whose last word was that they were about to end.
     private var draining: [String] = []
     /// The map that this node has wanted to change, and since when.
     private var undone: (epoch: UInt64, since: MonotonicTime)?
@@ -54,7 +54,7 @@ struct PlanningSchedule: Sendable {
         history = NodeHistory(restMilliseconds: 3 * period)
     }
 
-    func isAwaitingShards(_ known: Knowledge) -> Bool { history.isAwaitingShards(known) }
+    func awaitedShare(_ known: Knowledge) -> AwaitedShare? { history.awaitedShare(known) }
 
     /// Call it at each tick, with the numbers that `begin` takes.
     mutating func observe(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) {
@@ -90,12 +90,12 @@ struct PlanningSchedule: Sendable {
             change: change,
             conditions: conditions,
             nearlyFull: nearlyFull,
-            isPaused: known.wall.milliseconds < policy.pausedUntilMilliseconds,
+            isPaused: known.isPlannerPaused,
             turn: turn
         )
         if let settled, settled.situation == situation, known.now < settled.until { return nil }
         roundAt = .max
-        let planner = Planner(
+        var planner = Planner(
             policy: policy,
             map: roster.map,
             views: replicas.map(\.view),
@@ -103,6 +103,7 @@ struct PlanningSchedule: Sendable {
             conditions: conditions,
             wallMilliseconds: known.wall.milliseconds
         )
+        planner.stopped = Set(draining)
         let waited = undone.flatMap { $0.epoch == roster.epoch ? known.now.milliseconds(since: $0.since) : nil } ?? 0
         let mayWrite = waited >= 3 * UInt64(turn) * period
         return PlanningRound(planner: planner, epoch: roster.epoch, mayWrite: mayWrite, situation: situation)

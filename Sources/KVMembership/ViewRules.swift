@@ -244,15 +244,17 @@ struct ViewRules {
 
     private func isReplaced(in view: ShardView) -> Bool {
         guard view.members.count > 1, !awaitsSuccessor(in: view) else { return false }
-        // A process that ends need not wait for a node that is away.
+        // A process that ends need not wait for a node that is away, and must not leave the shard to such nodes alone.
+        if known.isLeaving, !view.members.contains(where: { links.isInContact($0.node) }) { return false }
         return owners.allSatisfy { $0 == node || view.member($0) != nil } || known.isLeaving && view.joining.isEmpty
     }
 
-    /// This process is about to end, and the shard would fall below its minimum without it. Another node could take its
+    /// This process is about to end, and the shard may fall below its minimum without it. Another node could take its
     /// place, and has three leases to begin with that.
     func awaitsSuccessor(in view: ShardView) -> Bool {
-        guard let drain = known.drain, known.now + known.times.lease < drain.upperBound,
-            known.now < max(drain.lowerBound, replica.learnedAt) + 3 * known.times.lease,
+        guard let drain = known.drain, known.now + known.times.lease < drain.upperBound else { return false }
+        if known.awaitsAnswers { return true }
+        guard known.now < max(drain.lowerBound, replica.learnedAt) + 3 * known.times.lease,
             view.members.count(where: { known.isStaying($0.node) }) < view.minMembers
         else { return false }
         let candidates = roster.policy.map { Set(links.calledNodes).subtracting($0.removed) } ?? Set(owners)

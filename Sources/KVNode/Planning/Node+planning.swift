@@ -80,6 +80,6 @@ private final class Survey: Sendable {
 extension Planner.Memory {
     package init(_ status: GetStatusResponse) {
         self.init(usedBytes: status.memoryBytes, limitBytes: status.memoryLimitBytes)
-        for shard in status.shards { add(shard: shard.shard, keys: shard.keys, bytes: shard.bytes) }
+        for shard in status.shards { add(shard: shard.shard, keys: shard.keys + shard.tombstones, bytes: shard.bytes) }
     }
 }

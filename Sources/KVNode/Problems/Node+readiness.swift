@@ -28,8 +28,14 @@ extension Node {
         if info.statusInputs.withLock({ $0.isDraining }) { return Readiness(obstacles: ["the node is draining"]) }
         let hasStarted = info.readiness.withLock { $0.hasStarted }
         let (canServe, missing) = membership { ($0.canServe, hasStarted ? [] : $0.shardsToCopy) }
-        if !hasStarted, canServe, missing.isEmpty, membership({ $0.isAwaitingShards }) {
-            return Readiness(obstacles: ["the node is new, and waits until the planner has given it its share"])
+        if !hasStarted, canServe, missing.isEmpty, let share = membership({ $0.awaitedShare }) {
+            let obstacle =
+                switch share {
+                case .coming: "the node is new, and waits until the planner has given it its share"
+                case .plannerIsPaused: "the node is new, and gets no shards until shardkv policy --resume"
+                case .nodeIsRemoved: "the node was removed, and gets no shards until shardkv node add \(name)"
+                }
+            return Readiness(obstacles: [obstacle])
         }
         let now = environment.now
         return info.readiness.withLock { history in

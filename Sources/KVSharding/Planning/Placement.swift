@@ -146,13 +146,15 @@ struct Placement {
     }
 
     /// Gives a replica to the node with the fewest that may have it.
-    /// - Parameter spreads: it tries them in this order.
+    /// - Parameters:
+    ///   - spreads: it tries them in this order.
+    ///   - isRescue: the replica cannot wait, so it may go to a reserve, and fill its node further.
     /// - Returns: false = no node may have it.
     mutating func place(
         _ shard: Int,
         for old: Int?,
         _ spreads: [Spread] = [.zonesAndHosts, .zones],
-        usesReserves: Bool = false,
+        isRescue: Bool = false,
         where isAllowed: (Int) -> Bool = { _ in true }
     ) -> Bool {
         let count = nodes.count
@@ -161,9 +163,9 @@ struct Placement {
             var (best, least) = (-1, Int.max)
             var node = Self.scatter(shard, lists[shard].count, below: count)
             for _ in 0..<count {
-                if loads[node] < least, nodes[node].isTarget || usesReserves && nodes[node].isReserve,
+                if loads[node] < least, nodes[node].isTarget || isRescue && nodes[node].isReserve,
                     !closed.contains(zones.numbers[node]), isAllowed(node),
-                    fits(node, shard, for: old, spread)
+                    fits(node, shard, for: old, spread, fill: isRescue ? Planner.Fill.rescue : Planner.Fill.limit)
                 {
                     (best, least) = (node, loads[node])
                 }

@@ -30,7 +30,9 @@ package struct Planner: Sendable {
 
     /// How full a node may be, in percent of its memory for records. The gaps keep shards from moving back and forth.
     package enum Fill {
-        /// No plan fills a node beyond this. A node that grows beyond it gives shards away.
+        /// A shard whose members are about to end may fill a node so far.
+        static let rescue = 95
+        /// No other plan fills a node beyond this. A node that grows beyond it gives shards away.
         package static let limit = 80
         /// It gives them to nodes that stay below this,
         static let relief = 75
@@ -60,6 +62,9 @@ package struct Planner: Sendable {
             shardBytes[shard] = Self.bytes(keys: Int(clamping: keys), bytes: Int(clamping: bytes))
         }
 
+        /// What it uses beyond its shards. That is mostly the memory of shards that have left, which is freed late.
+        fileprivate var excessBytes: Int { max(0, usedBytes - shardBytes.values.reduce(0, +) / 8 * 9) }
+
         /// About the memory that records take whose keys and values have these bytes.
         package static func bytes(keys: Int, bytes: Int) -> Int { bytes + keys * recordBytes }
     }
@@ -75,6 +80,8 @@ package struct Planner: Sendable {
     package var registrations: [String: (node: NodeRegistration, incarnation: UInt64)]
     /// A node that is missing here is silent.
     package var conditions: [String: Condition]
+    /// The nodes that have announced their end. Their silence is no sign of a fault in the network.
+    package var stopped: Set<String> = []
     /// Nil = not measured, and every node has room. Otherwise a node that is missing here has none.
     package var memory: [String: Memory]?
     package var isPaused: Bool
@@ -157,6 +164,7 @@ private struct Round {
             node.isTarget = isAvailable && (condition.isSteady || input.map == nil && condition.answers)
             (node.isReserve, node.isLeaving) = (isAvailable && condition.canJoin, isLeaving)
             (node.usedBytes, node.limitBytes) = (memory?.usedBytes ?? 0, memory?.limitBytes ?? 0)
+            node.outgoingBytes = memory?.excessBytes ?? 0
             return node
         }
         var shardBytes = [Int](repeating: 0, count: lists.count)
@@ -193,7 +201,7 @@ private struct Round {
     mutating func decide() {
         let used = Set(placement.lists.joined()).filter { !placement.nodes[$0].isLeaving }.sorted()
         let silent = used.filter { !conditions[$0].answers }
-        let isBraking = silent.count > max(1, used.count / 4)
+        let isBraking = silent.count { !input.stopped.contains(names[$0]) } > max(1, used.count / 4)
         var stuck = repair(isBraking: isBraking)
         keepMinimums()
         if isBraking {
@@ -298,7 +306,7 @@ private struct Round {
             }
             let places = absent() + draining.filter(placement.lists[shard].contains)
             for old in places.prefix(max(0, minimum(of: shard) - staying)) {
-                _ = placement.place(shard, for: old, [.zonesAndHosts, .zones, .none], usesReserves: true)
+                _ = placement.place(shard, for: old, [.zonesAndHosts, .zones, .none], isRescue: true)
             }
         }
     }

@@ -50,7 +50,8 @@ struct NodeCommand: ParsableCommand {
                     let status = await reader.ask()
                     guard status.map.nodes[name] != nil else {
                         throw CommandFailure(
-                            "\(name) has no shards, since it is not in the shard map, which has \(status.map.nodeNames.joined(separator: ", "))"
+                            "the shard map has no \(name), only \(status.map.nodeNames.joined(separator: ", ")): "
+                                + "check the name; a node that was removed may stop without asking"
                         )
                     }
                     let objections = status.objections(toStopping: name)

@@ -22,7 +22,8 @@ package final class AdminServer: Sendable {
     /// What the answers are made of. Both functions may take long.
     struct Source: Sendable {
         var reading: @Sendable () -> NodeReading
-        var cluster: @Sendable () -> ClusterStatus?
+        /// - Parameter isFresh: all nodes must be asked after this call.
+        var cluster: @Sendable (_ isFresh: Bool) -> ClusterStatus?
     }
 
     private static let page = Response(
@@ -88,7 +89,7 @@ package final class AdminServer: Sendable {
     /// From now on, the answers describe this node.
     package func show(_ server: NodeServer) {
         let survey = server.makeSurvey()
-        show(Source(reading: { server.reading }, cluster: { survey.status }))
+        show(Source(reading: { server.reading }, cluster: survey.status))
     }
 
     func show(_ source: Source) { self.source.withLock { $0 = source } }
@@ -122,7 +123,7 @@ package final class AdminServer: Sendable {
             let reading = source.reading()
             return Response(status: reading.readiness.isReady ? .ok : .serviceUnavailable, body: reading.readinessText)
         case "/may-stop":
-            guard let cluster = source.cluster() else { return starting }
+            guard let cluster = source.cluster(true) else { return starting }
             let name = source.reading().status.node
             let objections = cluster.objections(toStopping: name)
             return Response(
@@ -130,11 +131,11 @@ package final class AdminServer: Sendable {
                 body: ClusterStatus.text(toStop: name, objections)
             )
         case "/metrics":
-            let problems = source.cluster()?.problems
+            let problems = source.cluster(false)?.problems
             let reading = source.reading()
             return Response(status: .ok, body: reading.metrics(problems: problems ?? reading.ownProblems))
         default:
-            guard let cluster = source.cluster() else { return starting }
+            guard let cluster = source.cluster(false) else { return starting }
             return Response(status: .ok, body: "\(cluster.json)\n", contentType: "application/json")
         }
     }

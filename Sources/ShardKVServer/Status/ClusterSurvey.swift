@@ -10,6 +10,7 @@ import Synchronization
 final class ClusterSurvey: Sendable {
     /// Callers share a result for so long, so no flood at the admin port reaches the other nodes.
     private static let keptMilliseconds: UInt64 = 1000
+    private static let pauseMilliseconds: UInt32 = 100
     private static let timeoutMilliseconds: UInt32 = 1500
 
     private let node: Node
@@ -22,9 +23,11 @@ final class ClusterSurvey: Sendable {
     }
 
     /// Blocks the calling thread, for some seconds if a node has just fallen silent. Nil = the node has no map yet.
-    var status: ClusterStatus? {
-        last.withLock { last in
-            if let last, environment.now < last.at + Self.keptMilliseconds { return last.status }
+    /// - Parameter isFresh: no earlier result will do. The caller pauses instead, which limits a flood too.
+    @Sendable func status(isFresh: Bool) -> ClusterStatus? {
+        if isFresh { usleep(Self.pauseMilliseconds * 1000) }
+        return last.withLock { last in
+            if let last, !isFresh, environment.now < last.at + Self.keptMilliseconds { return last.status }
             guard let map = node.map else { return nil }
             var status = ClusterStatus(map: map, nodes: ask(map.nodeNames, map))
             if status.isContradictory {

@@ -7,6 +7,7 @@ import threading
 import time
 from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
 
 import pytest
 from harness import Cluster, HarnessError, SimulatedDisk, eventually, fetch, preload
@@ -16,9 +17,11 @@ from shardkv import BatchError, Client, Options
 VALUES = {b"key-%d" % number: b"x" for number in range(200)}
 
 
-def planned(nodes: int, *, replace_after: str = "5m", disks: bool = False, **departures: Any) -> Cluster:
+def planned(
+    nodes: int, *, replace_after: str = "5m", replicas: int = 3, disks: bool = False, **departures: Any
+) -> Cluster:
     """These tests run side by side, so the cluster has 12 shards, no TLS, and one member of etcd."""
-    policy = {"shards": 12, "replace_after": replace_after}
+    policy = {"shards": 12, "replicas": replicas, "replace_after": replace_after}
     return Cluster(nodes, policy=policy, disks=disks, secure=False, etcd_members=1, **departures)
 
 
@@ -64,6 +67,34 @@ def test_a_removal_refuses_what_cannot_finish_and_a_removed_node_shows() -> None
         )
 
 
+def test_a_node_that_can_get_no_shards_is_not_ready() -> None:
+    def obstacle(name: str) -> str:
+        try:
+            return fetch(cluster.nodes[name].admin_url("/readyz")).decode()
+        except HTTPError as error:
+            return error.read().decode()
+
+    with planned(4) as cluster:
+        cluster.run("node", "remove", "n4")
+        cluster.stop("n4")
+        cluster.run("policy", "--pause", "10m")
+        cluster.add_node("n5")
+        cluster.start("n4", "n5")
+        # Longer than a new node waits for a planner that does nothing.
+        time.sleep(5)
+        eventually("n4 names its removal", lambda: "shardkv node add n4" in obstacle("n4"))
+        eventually("n5 names the pause", lambda: "shardkv policy --resume" in obstacle("n5"))
+
+
+def test_a_node_that_stops_does_not_leave_its_shards_to_a_node_that_has_just_failed() -> None:
+    with planned(3, replicas=2, options={"drain_timeout": "60s"}) as cluster, client_of(cluster) as client:
+        client.set_many(VALUES)
+        cluster.send(signal.SIGSTOP, "n1")
+        cluster.stop("n3")
+        cluster.kill("n1")
+        assert client.get_many(VALUES) == VALUES
+
+
 def test_machines_that_are_exchanged_by_readiness_lose_nothing() -> None:
     with planned(3) as cluster:
         with client_of(cluster) as client:
@@ -83,11 +114,14 @@ def test_nodes_that_stop_hand_over_what_would_fall_below_its_minimum() -> None:
     with planned(5, options={"drain_timeout": "60s"}) as cluster, client_of(cluster) as client:
         client.set_many(VALUES)
         assert cluster.run("node", "may-stop", "n1") == "n1 may stop\n"
+        # The path must not answer from what this request has learned.
+        fetch(cluster.nodes["n2"].admin_url("/metrics"))
         cluster.stop("n1")
+        for path in ("/may-stop", "/may-stop?wait=1"):
+            with pytest.raises(OSError, match="503"):
+                fetch(cluster.nodes["n2"].admin_url(path))
         with pytest.raises(HarnessError, match=r"code 1:\nn2 must not stop now: .* since n1"):
             cluster.run("node", "may-stop", "n2")
-        with pytest.raises(OSError, match="503"):
-            fetch(cluster.nodes["n2"].admin_url("/may-stop?wait=1"))
         for name in ("n2", "n3"):
             cluster.stop(name)
         assert all(sorted(each) == ["n4", "n5"] for each in members(cluster))

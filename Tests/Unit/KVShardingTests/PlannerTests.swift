@@ -82,6 +82,35 @@ import Testing
         #expect(cluster.map.nodeNames == ["n3", "n4", "n5", "n6"])
     }
 
+    @Test func nodesThatWereStoppedInOrderAreReplacedHoweverManyTheyAre() throws {
+        var cluster = try PlannerModel(nodes: 6)
+        cluster.planner.stopped = ["n1", "n2"]
+        cluster.set("n1", "n2", to: .overdue)
+        try cluster.settle()
+        #expect(cluster.map.nodeNames == ["n3", "n4", "n5", "n6"])
+    }
+
+    @Test func memoryThatNoShardExplainsMovesNothing() throws {
+        var cluster = try PlannerModel(nodes: 5)
+        cluster.planner.memory = [:]
+        for name in cluster.map.nodeNames {
+            var memory = Planner.Memory(usedBytes: name == "n1" ? 90_000 : 50_000, limitBytes: 100_000)
+            for shard in cluster.map.shards(of: name) { memory.add(shard: shard, keys: 0, bytes: 1000) }
+            cluster.planner.memory?[name] = memory
+        }
+        #expect(try cluster.planner.plan().moves == [])
+    }
+
+    @Test func aNodeThatEndsMayFillAnotherOneBeyondTheLimit() throws {
+        var cluster = try PlannerModel(nodes: 3)
+        let new = cluster.start()
+        cluster.planner.conditions["n2"] = .draining
+        cluster.set("n1", to: .silent)
+        let limit = UInt64(cluster.map.shards.count) * 1100
+        try cluster.settle(shardBytes: { _ in 1000 }, limitBytes: { _ in limit })
+        #expect(cluster.map.shards(of: new).count == cluster.map.shards.count)
+    }
+
     @Test func aShardWithoutALiveMemberIsLeftAloneUntilItsNodesAreRemoved() throws {
         var cluster = try PlannerModel(nodes: 8, shards: 8, replicas: 1)
         let shards = cluster.map.shards(of: "n1")

@@ -101,7 +101,7 @@ import Testing
             }
             return reading
         }
-        admin.show(.init(reading: read, cluster: { nil }))
+        admin.show(.init(reading: read, cluster: { _ in nil }))
         let answers = DispatchGroup()
         for number in 0..<100 {
             answers.enter()
