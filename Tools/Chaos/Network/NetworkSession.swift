@@ -66,7 +66,9 @@ final class NetworkSession: Sendable {
     private func run(_ index: Int) async throws -> NetworkReport.Run {
         let (fault, isLast) = (plan.faults[index], index == plan.faults.count - 1)
         // The quality of links tells of a fault for ten seconds. The next one may show only there, or be repaired.
-        if index > 0, fault.isIntermittent || plan.isPlanned && plan.faults[index - 1].isIntermittent { try await Task.sleep(for: .seconds(10)) }
+        if index > 0, fault.isIntermittent || plan.isPlanned && plan.faults[index - 1].isIntermittent {
+            try await Task.sleep(for: .seconds(10))
+        }
         let hitsLeader = fault.disturbedEtcdHosts.contains(try await cluster.etcdLeader())
         var run = NetworkReport.Run(plan: plan, fault: fault, timeoutSeconds: hitsLeader ? 10 : 3)
         let clients = try (1...Self.clientCount).map { _ in
