@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Remakes the C sources of the files in proto/ with protoc-c, the Swift values of kv.proto, and the description for
+# Remakes the C sources of the files in proto/ with protoc-c, their Swift values, and the description for
 # gRPC clients that have no stubs.
 #
 #   scripts/generate-proto.sh           writes CKeyValueProto, CGRPCProto, KVWire/Generated and KVGRPC/Resources
@@ -18,13 +18,14 @@ command -v protoc-c >/dev/null || {
 command -v protoc >/dev/null || fail "protoc is missing; install it with: apt-get install protobuf-compiler"
 output=$(mktemp -d)
 trap 'rm -rf "$output"' EXIT
-protoc-c --proto_path=proto --c_out="$output" kv.proto
+protoc-c --proto_path=proto --c_out="$output" {kv,admin,peer}.proto
 protoc-c --proto_path=proto/grpc --c_out="$output" standard.proto
 protoc-c --proto_path=proto/grpc/health/v1 --c_out="$output" health.proto
-protoc --proto_path=proto --descriptor_set_out="$output/services.protoset" kv.proto grpc/health/v1/health.proto
-python3 scripts/generate-swift.py proto/kv.proto "$output"
+protoc --proto_path=proto --descriptor_set_out="$output/services.protoset" {kv,admin}.proto grpc/health/v1/health.proto
+python3 scripts/generate-swift.py "$output" proto/{kv,admin,peer}.proto
 
-for file in Sources/CKeyValueProto/{include/kv.pb-c.h,kv.pb-c.c} Sources/KVGRPC/Resources/services.protoset \
+for file in Sources/CKeyValueProto/{include/{kv,admin,peer}.pb-c.h,{kv,admin,peer}.pb-c.c} \
+    Sources/KVGRPC/Resources/services.protoset \
     Sources/KVWire/Generated/{Enums,Messages,Methods}.swift \
     Sources/CGRPCProto/{include/{health,standard}.pb-c.h,{health,standard}.pb-c.c}; do
     made=$output/$(basename "$file")

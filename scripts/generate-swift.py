@@ -1,12 +1,12 @@
-"""Writes the Swift values of kv.proto, which protobuf-c packs and unpacks. scripts/generate-proto.sh runs it.
+"""Writes the Swift values of the .proto files, which protobuf-c packs and unpacks. scripts/generate-proto.sh runs it.
 
-Usage: generate-swift.py KV_PROTO OUTPUT_FOLDER
+Usage: generate-swift.py OUTPUT_FOLDER PROTO…
 
 The rules, so that a new field or message needs no entry in the tables below:
 - A name becomes camel case, with `ms` written out. int32 and uint32 become Int. A field of a message type is optional.
 - A fixed64 that is called `version`, or ends in `_version`, is a Version.
 - A oneof is an optional enum. A oneof with one field is that field, as an optional.
-- A request belongs to the first method that takes it.
+- A request belongs to the first method that takes it. A stream is not of the native port.
 """
 
 import re
@@ -42,6 +42,7 @@ FIELD_NAMES = {
     "PeerStatus.reached": "isReached",
     "PeerStatus.unstable": "isUnstable",
     "RecoverRequest.confirmed": "isConfirmed",
+    "RecoverRequest.node": "recipient",
     "RecoverRequest.without": "without node",
     "RecoverResponse.message": "text",
     "ReplicateSetResponse.durable": "isDurable",
@@ -88,7 +89,7 @@ WORDS = {"ms": "Milliseconds", "ttl": "TTL", "id": "ID"}
 # protoc-c appends an underscore to these names, and Swift needs backticks around those.
 C_KEYWORDS = {"auto", "class", "default", "delete", "long", "new", "operator", "private", "public", "register", "short"}
 SWIFT_KEYWORDS = {"class", "default", "in", "internal", "operator", "private", "protocol", "public", "repeat", "where"}
-HEADER = "// Generated from proto/kv.proto by scripts/generate-proto.sh. Do not edit.\n// swift-format-ignore-file\n"
+HEADER = "// Generated from proto/ by scripts/generate-proto.sh. Do not edit.\n// swift-format-ignore-file\n"
 
 
 @dataclass
@@ -122,11 +123,13 @@ class Kind:
 def parse(text):
     """Returns the file as one statement, and its messages and enums by their full names."""
     stack, words, comment, types = [Statement([], [])], [], [], {}
+    # A method's number becomes the last word of its statement.
+    text = re.sub(r"; // (0x[0-9a-f]{4})$", r" \1;", text, flags=re.MULTILINE)
     for token in re.findall(r'//.*|"[^"]*"|[\w.]+|[{};<]', text):
         if token.startswith("//"):
             comment.append(token)
         elif token == "<":
-            sys.exit("error: kv.proto has a map, which has no Swift form; use a repeated message")
+            sys.exit("error: a message has a map, which has no Swift form; use a repeated message")
         elif token == "}":
             stack.pop()
         elif token in "{;":
@@ -357,11 +360,16 @@ def enum(statement):
 
 
 def methods(file):
-    constants, requests = [], {}
-    for service_number, service in enumerate(file.children("service")):
-        for place, rpc in enumerate(service.children("rpc")):
-            _, name, request, _, response = rpc.words
-            constant, number = camel(snake(name)), service_number << 8 | place
+    constants, requests, entries = [], {}, {}
+    for service in file.children("service"):
+        for rpc in service.children("rpc"):
+            if "stream" in rpc.words:
+                continue
+            if len(rpc.words) != 6 or int(rpc.words[5], 16) in entries:
+                sys.exit(f"error: the method {rpc.words[1]} needs an unused number behind it, such as // 0x0012")
+            _, name, request, _, response, number = rpc.words
+            constant, number = camel(snake(name)), int(number, 16)
+            entries[number] = f'(.{constant}, "kv.{service.words[1]}.{name}"),'
             constants += [
                 f"/// `kv.{service.words[1]}.{name}`.",
                 f"@inlinable public static var {constant}: Method {{ Method(rawValue: 0x{number:04X}) }}",
@@ -371,11 +379,18 @@ def methods(file):
                 f"package static var method: Method {{ .{constant} }}",
             ]
             requests.setdefault(request, block(f"extension {type_name(request)}: RequestMessage", body))
-    return [block("extension Method", constants), *requests.values()]
+    table = [
+        "",
+        "/// Every method with its full name, in the order of their numbers.",
+        "package static let all: [(method: Method, name: String)] = [",
+        *indented(entry for _, entry in sorted(entries.items())),
+        "]",
+    ]
+    return [block("extension Method", constants + table), *requests.values()]
 
 
-def main(proto, folder):
-    file, types = parse(Path(proto).read_text())
+def main(folder, *protos):
+    file, types = parse("".join(Path(proto).read_text() for proto in protos))
     generated = [statement for path, statement in types.items() if path not in NOT_GENERATED]
     files = {
         "Messages": [

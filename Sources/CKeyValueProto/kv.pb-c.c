@@ -841,96 +841,6 @@ void   kv__watch_response__free_unpacked
   assert(message->base.descriptor == &kv__watch_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   kv__raise_versions_request__init
-                     (Kv__RaiseVersionsRequest         *message)
-{
-  static const Kv__RaiseVersionsRequest init_value = KV__RAISE_VERSIONS_REQUEST__INIT;
-  *message = init_value;
-}
-size_t kv__raise_versions_request__get_packed_size
-                     (const Kv__RaiseVersionsRequest *message)
-{
-  assert(message->base.descriptor == &kv__raise_versions_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__raise_versions_request__pack
-                     (const Kv__RaiseVersionsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__raise_versions_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__raise_versions_request__pack_to_buffer
-                     (const Kv__RaiseVersionsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__raise_versions_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__RaiseVersionsRequest *
-       kv__raise_versions_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__RaiseVersionsRequest *)
-     protobuf_c_message_unpack (&kv__raise_versions_request__descriptor,
-                                allocator, len, data);
-}
-void   kv__raise_versions_request__free_unpacked
-                     (Kv__RaiseVersionsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__raise_versions_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__raise_versions_response__init
-                     (Kv__RaiseVersionsResponse         *message)
-{
-  static const Kv__RaiseVersionsResponse init_value = KV__RAISE_VERSIONS_RESPONSE__INIT;
-  *message = init_value;
-}
-size_t kv__raise_versions_response__get_packed_size
-                     (const Kv__RaiseVersionsResponse *message)
-{
-  assert(message->base.descriptor == &kv__raise_versions_response__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__raise_versions_response__pack
-                     (const Kv__RaiseVersionsResponse *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__raise_versions_response__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__raise_versions_response__pack_to_buffer
-                     (const Kv__RaiseVersionsResponse *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__raise_versions_response__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__RaiseVersionsResponse *
-       kv__raise_versions_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__RaiseVersionsResponse *)
-     protobuf_c_message_unpack (&kv__raise_versions_response__descriptor,
-                                allocator, len, data);
-}
-void   kv__raise_versions_response__free_unpacked
-                     (Kv__RaiseVersionsResponse *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__raise_versions_response__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   kv__get_shard_contents_request__init
                      (Kv__GetShardContentsRequest         *message)
 {
@@ -1070,456 +980,6 @@ void   kv__get_shard_contents_response__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &kv__get_shard_contents_response__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__get_status_request__init
-                     (Kv__GetStatusRequest         *message)
-{
-  static const Kv__GetStatusRequest init_value = KV__GET_STATUS_REQUEST__INIT;
-  *message = init_value;
-}
-size_t kv__get_status_request__get_packed_size
-                     (const Kv__GetStatusRequest *message)
-{
-  assert(message->base.descriptor == &kv__get_status_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__get_status_request__pack
-                     (const Kv__GetStatusRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__get_status_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__get_status_request__pack_to_buffer
-                     (const Kv__GetStatusRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__get_status_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__GetStatusRequest *
-       kv__get_status_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__GetStatusRequest *)
-     protobuf_c_message_unpack (&kv__get_status_request__descriptor,
-                                allocator, len, data);
-}
-void   kv__get_status_request__free_unpacked
-                     (Kv__GetStatusRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__get_status_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__get_status_response__init
-                     (Kv__GetStatusResponse         *message)
-{
-  static const Kv__GetStatusResponse init_value = KV__GET_STATUS_RESPONSE__INIT;
-  *message = init_value;
-}
-size_t kv__get_status_response__get_packed_size
-                     (const Kv__GetStatusResponse *message)
-{
-  assert(message->base.descriptor == &kv__get_status_response__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__get_status_response__pack
-                     (const Kv__GetStatusResponse *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__get_status_response__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__get_status_response__pack_to_buffer
-                     (const Kv__GetStatusResponse *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__get_status_response__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__GetStatusResponse *
-       kv__get_status_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__GetStatusResponse *)
-     protobuf_c_message_unpack (&kv__get_status_response__descriptor,
-                                allocator, len, data);
-}
-void   kv__get_status_response__free_unpacked
-                     (Kv__GetStatusResponse *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__get_status_response__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__settings__init
-                     (Kv__Settings         *message)
-{
-  static const Kv__Settings init_value = KV__SETTINGS__INIT;
-  *message = init_value;
-}
-size_t kv__settings__get_packed_size
-                     (const Kv__Settings *message)
-{
-  assert(message->base.descriptor == &kv__settings__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__settings__pack
-                     (const Kv__Settings *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__settings__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__settings__pack_to_buffer
-                     (const Kv__Settings *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__settings__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__Settings *
-       kv__settings__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__Settings *)
-     protobuf_c_message_unpack (&kv__settings__descriptor,
-                                allocator, len, data);
-}
-void   kv__settings__free_unpacked
-                     (Kv__Settings *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__settings__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__change_settings_request__init
-                     (Kv__ChangeSettingsRequest         *message)
-{
-  static const Kv__ChangeSettingsRequest init_value = KV__CHANGE_SETTINGS_REQUEST__INIT;
-  *message = init_value;
-}
-size_t kv__change_settings_request__get_packed_size
-                     (const Kv__ChangeSettingsRequest *message)
-{
-  assert(message->base.descriptor == &kv__change_settings_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__change_settings_request__pack
-                     (const Kv__ChangeSettingsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__change_settings_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__change_settings_request__pack_to_buffer
-                     (const Kv__ChangeSettingsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__change_settings_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__ChangeSettingsRequest *
-       kv__change_settings_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__ChangeSettingsRequest *)
-     protobuf_c_message_unpack (&kv__change_settings_request__descriptor,
-                                allocator, len, data);
-}
-void   kv__change_settings_request__free_unpacked
-                     (Kv__ChangeSettingsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__change_settings_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__problem_report__init
-                     (Kv__ProblemReport         *message)
-{
-  static const Kv__ProblemReport init_value = KV__PROBLEM_REPORT__INIT;
-  *message = init_value;
-}
-size_t kv__problem_report__get_packed_size
-                     (const Kv__ProblemReport *message)
-{
-  assert(message->base.descriptor == &kv__problem_report__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__problem_report__pack
-                     (const Kv__ProblemReport *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__problem_report__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__problem_report__pack_to_buffer
-                     (const Kv__ProblemReport *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__problem_report__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__ProblemReport *
-       kv__problem_report__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__ProblemReport *)
-     protobuf_c_message_unpack (&kv__problem_report__descriptor,
-                                allocator, len, data);
-}
-void   kv__problem_report__free_unpacked
-                     (Kv__ProblemReport *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__problem_report__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__peer_status__init
-                     (Kv__PeerStatus         *message)
-{
-  static const Kv__PeerStatus init_value = KV__PEER_STATUS__INIT;
-  *message = init_value;
-}
-size_t kv__peer_status__get_packed_size
-                     (const Kv__PeerStatus *message)
-{
-  assert(message->base.descriptor == &kv__peer_status__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__peer_status__pack
-                     (const Kv__PeerStatus *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__peer_status__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__peer_status__pack_to_buffer
-                     (const Kv__PeerStatus *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__peer_status__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__PeerStatus *
-       kv__peer_status__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__PeerStatus *)
-     protobuf_c_message_unpack (&kv__peer_status__descriptor,
-                                allocator, len, data);
-}
-void   kv__peer_status__free_unpacked
-                     (Kv__PeerStatus *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__peer_status__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__load_sample__init
-                     (Kv__LoadSample         *message)
-{
-  static const Kv__LoadSample init_value = KV__LOAD_SAMPLE__INIT;
-  *message = init_value;
-}
-size_t kv__load_sample__get_packed_size
-                     (const Kv__LoadSample *message)
-{
-  assert(message->base.descriptor == &kv__load_sample__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__load_sample__pack
-                     (const Kv__LoadSample *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__load_sample__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__load_sample__pack_to_buffer
-                     (const Kv__LoadSample *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__load_sample__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__LoadSample *
-       kv__load_sample__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__LoadSample *)
-     protobuf_c_message_unpack (&kv__load_sample__descriptor,
-                                allocator, len, data);
-}
-void   kv__load_sample__free_unpacked
-                     (Kv__LoadSample *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__load_sample__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__memory_part__init
-                     (Kv__MemoryPart         *message)
-{
-  static const Kv__MemoryPart init_value = KV__MEMORY_PART__INIT;
-  *message = init_value;
-}
-size_t kv__memory_part__get_packed_size
-                     (const Kv__MemoryPart *message)
-{
-  assert(message->base.descriptor == &kv__memory_part__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__memory_part__pack
-                     (const Kv__MemoryPart *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__memory_part__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__memory_part__pack_to_buffer
-                     (const Kv__MemoryPart *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__memory_part__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__MemoryPart *
-       kv__memory_part__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__MemoryPart *)
-     protobuf_c_message_unpack (&kv__memory_part__descriptor,
-                                allocator, len, data);
-}
-void   kv__memory_part__free_unpacked
-                     (Kv__MemoryPart *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__memory_part__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__connection_usage__init
-                     (Kv__ConnectionUsage         *message)
-{
-  static const Kv__ConnectionUsage init_value = KV__CONNECTION_USAGE__INIT;
-  *message = init_value;
-}
-size_t kv__connection_usage__get_packed_size
-                     (const Kv__ConnectionUsage *message)
-{
-  assert(message->base.descriptor == &kv__connection_usage__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__connection_usage__pack
-                     (const Kv__ConnectionUsage *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__connection_usage__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__connection_usage__pack_to_buffer
-                     (const Kv__ConnectionUsage *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__connection_usage__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__ConnectionUsage *
-       kv__connection_usage__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__ConnectionUsage *)
-     protobuf_c_message_unpack (&kv__connection_usage__descriptor,
-                                allocator, len, data);
-}
-void   kv__connection_usage__free_unpacked
-                     (Kv__ConnectionUsage *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__connection_usage__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__shard_status__init
-                     (Kv__ShardStatus         *message)
-{
-  static const Kv__ShardStatus init_value = KV__SHARD_STATUS__INIT;
-  *message = init_value;
-}
-size_t kv__shard_status__get_packed_size
-                     (const Kv__ShardStatus *message)
-{
-  assert(message->base.descriptor == &kv__shard_status__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__shard_status__pack
-                     (const Kv__ShardStatus *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__shard_status__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__shard_status__pack_to_buffer
-                     (const Kv__ShardStatus *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__shard_status__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__ShardStatus *
-       kv__shard_status__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__ShardStatus *)
-     protobuf_c_message_unpack (&kv__shard_status__descriptor,
-                                allocator, len, data);
-}
-void   kv__shard_status__free_unpacked
-                     (Kv__ShardStatus *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__shard_status__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   kv__hello__init
@@ -1747,96 +1207,6 @@ void   kv__get_view_request__free_unpacked
   assert(message->base.descriptor == &kv__get_view_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   kv__recover_request__init
-                     (Kv__RecoverRequest         *message)
-{
-  static const Kv__RecoverRequest init_value = KV__RECOVER_REQUEST__INIT;
-  *message = init_value;
-}
-size_t kv__recover_request__get_packed_size
-                     (const Kv__RecoverRequest *message)
-{
-  assert(message->base.descriptor == &kv__recover_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__recover_request__pack
-                     (const Kv__RecoverRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__recover_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__recover_request__pack_to_buffer
-                     (const Kv__RecoverRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__recover_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__RecoverRequest *
-       kv__recover_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__RecoverRequest *)
-     protobuf_c_message_unpack (&kv__recover_request__descriptor,
-                                allocator, len, data);
-}
-void   kv__recover_request__free_unpacked
-                     (Kv__RecoverRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__recover_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__recover_response__init
-                     (Kv__RecoverResponse         *message)
-{
-  static const Kv__RecoverResponse init_value = KV__RECOVER_RESPONSE__INIT;
-  *message = init_value;
-}
-size_t kv__recover_response__get_packed_size
-                     (const Kv__RecoverResponse *message)
-{
-  assert(message->base.descriptor == &kv__recover_response__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__recover_response__pack
-                     (const Kv__RecoverResponse *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__recover_response__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__recover_response__pack_to_buffer
-                     (const Kv__RecoverResponse *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__recover_response__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__RecoverResponse *
-       kv__recover_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__RecoverResponse *)
-     protobuf_c_message_unpack (&kv__recover_response__descriptor,
-                                allocator, len, data);
-}
-void   kv__recover_response__free_unpacked
-                     (Kv__RecoverResponse *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__recover_response__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   kv__authenticate_request__init
                      (Kv__AuthenticateRequest         *message)
 {
@@ -2015,615 +1385,6 @@ void   kv__member__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &kv__member__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__introduce_request__init
-                     (Kv__IntroduceRequest         *message)
-{
-  static const Kv__IntroduceRequest init_value = KV__INTRODUCE_REQUEST__INIT;
-  *message = init_value;
-}
-size_t kv__introduce_request__get_packed_size
-                     (const Kv__IntroduceRequest *message)
-{
-  assert(message->base.descriptor == &kv__introduce_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__introduce_request__pack
-                     (const Kv__IntroduceRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__introduce_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__introduce_request__pack_to_buffer
-                     (const Kv__IntroduceRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__introduce_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__IntroduceRequest *
-       kv__introduce_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__IntroduceRequest *)
-     protobuf_c_message_unpack (&kv__introduce_request__descriptor,
-                                allocator, len, data);
-}
-void   kv__introduce_request__free_unpacked
-                     (Kv__IntroduceRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__introduce_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__introduce_response__init
-                     (Kv__IntroduceResponse         *message)
-{
-  static const Kv__IntroduceResponse init_value = KV__INTRODUCE_RESPONSE__INIT;
-  *message = init_value;
-}
-size_t kv__introduce_response__get_packed_size
-                     (const Kv__IntroduceResponse *message)
-{
-  assert(message->base.descriptor == &kv__introduce_response__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__introduce_response__pack
-                     (const Kv__IntroduceResponse *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__introduce_response__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__introduce_response__pack_to_buffer
-                     (const Kv__IntroduceResponse *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__introduce_response__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__IntroduceResponse *
-       kv__introduce_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__IntroduceResponse *)
-     protobuf_c_message_unpack (&kv__introduce_response__descriptor,
-                                allocator, len, data);
-}
-void   kv__introduce_response__free_unpacked
-                     (Kv__IntroduceResponse *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__introduce_response__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__registry_entry__init
-                     (Kv__RegistryEntry         *message)
-{
-  static const Kv__RegistryEntry init_value = KV__REGISTRY_ENTRY__INIT;
-  *message = init_value;
-}
-size_t kv__registry_entry__get_packed_size
-                     (const Kv__RegistryEntry *message)
-{
-  assert(message->base.descriptor == &kv__registry_entry__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__registry_entry__pack
-                     (const Kv__RegistryEntry *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__registry_entry__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__registry_entry__pack_to_buffer
-                     (const Kv__RegistryEntry *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__registry_entry__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__RegistryEntry *
-       kv__registry_entry__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__RegistryEntry *)
-     protobuf_c_message_unpack (&kv__registry_entry__descriptor,
-                                allocator, len, data);
-}
-void   kv__registry_entry__free_unpacked
-                     (Kv__RegistryEntry *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__registry_entry__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__heartbeat_request__init
-                     (Kv__HeartbeatRequest         *message)
-{
-  static const Kv__HeartbeatRequest init_value = KV__HEARTBEAT_REQUEST__INIT;
-  *message = init_value;
-}
-size_t kv__heartbeat_request__get_packed_size
-                     (const Kv__HeartbeatRequest *message)
-{
-  assert(message->base.descriptor == &kv__heartbeat_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__heartbeat_request__pack
-                     (const Kv__HeartbeatRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__heartbeat_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__heartbeat_request__pack_to_buffer
-                     (const Kv__HeartbeatRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__heartbeat_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__HeartbeatRequest *
-       kv__heartbeat_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__HeartbeatRequest *)
-     protobuf_c_message_unpack (&kv__heartbeat_request__descriptor,
-                                allocator, len, data);
-}
-void   kv__heartbeat_request__free_unpacked
-                     (Kv__HeartbeatRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__heartbeat_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__heartbeat_response__init
-                     (Kv__HeartbeatResponse         *message)
-{
-  static const Kv__HeartbeatResponse init_value = KV__HEARTBEAT_RESPONSE__INIT;
-  *message = init_value;
-}
-size_t kv__heartbeat_response__get_packed_size
-                     (const Kv__HeartbeatResponse *message)
-{
-  assert(message->base.descriptor == &kv__heartbeat_response__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__heartbeat_response__pack
-                     (const Kv__HeartbeatResponse *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__heartbeat_response__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__heartbeat_response__pack_to_buffer
-                     (const Kv__HeartbeatResponse *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__heartbeat_response__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__HeartbeatResponse *
-       kv__heartbeat_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__HeartbeatResponse *)
-     protobuf_c_message_unpack (&kv__heartbeat_response__descriptor,
-                                allocator, len, data);
-}
-void   kv__heartbeat_response__free_unpacked
-                     (Kv__HeartbeatResponse *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__heartbeat_response__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__store_request__init
-                     (Kv__StoreRequest         *message)
-{
-  static const Kv__StoreRequest init_value = KV__STORE_REQUEST__INIT;
-  *message = init_value;
-}
-size_t kv__store_request__get_packed_size
-                     (const Kv__StoreRequest *message)
-{
-  assert(message->base.descriptor == &kv__store_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__store_request__pack
-                     (const Kv__StoreRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__store_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__store_request__pack_to_buffer
-                     (const Kv__StoreRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__store_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__StoreRequest *
-       kv__store_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__StoreRequest *)
-     protobuf_c_message_unpack (&kv__store_request__descriptor,
-                                allocator, len, data);
-}
-void   kv__store_request__free_unpacked
-                     (Kv__StoreRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__store_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__store_response__init
-                     (Kv__StoreResponse         *message)
-{
-  static const Kv__StoreResponse init_value = KV__STORE_RESPONSE__INIT;
-  *message = init_value;
-}
-size_t kv__store_response__get_packed_size
-                     (const Kv__StoreResponse *message)
-{
-  assert(message->base.descriptor == &kv__store_response__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__store_response__pack
-                     (const Kv__StoreResponse *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__store_response__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__store_response__pack_to_buffer
-                     (const Kv__StoreResponse *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__store_response__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__StoreResponse *
-       kv__store_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__StoreResponse *)
-     protobuf_c_message_unpack (&kv__store_response__descriptor,
-                                allocator, len, data);
-}
-void   kv__store_response__free_unpacked
-                     (Kv__StoreResponse *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__store_response__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__gather_request__init
-                     (Kv__GatherRequest         *message)
-{
-  static const Kv__GatherRequest init_value = KV__GATHER_REQUEST__INIT;
-  *message = init_value;
-}
-size_t kv__gather_request__get_packed_size
-                     (const Kv__GatherRequest *message)
-{
-  assert(message->base.descriptor == &kv__gather_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__gather_request__pack
-                     (const Kv__GatherRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__gather_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__gather_request__pack_to_buffer
-                     (const Kv__GatherRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__gather_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__GatherRequest *
-       kv__gather_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__GatherRequest *)
-     protobuf_c_message_unpack (&kv__gather_request__descriptor,
-                                allocator, len, data);
-}
-void   kv__gather_request__free_unpacked
-                     (Kv__GatherRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__gather_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__gather_response__init
-                     (Kv__GatherResponse         *message)
-{
-  static const Kv__GatherResponse init_value = KV__GATHER_RESPONSE__INIT;
-  *message = init_value;
-}
-size_t kv__gather_response__get_packed_size
-                     (const Kv__GatherResponse *message)
-{
-  assert(message->base.descriptor == &kv__gather_response__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__gather_response__pack
-                     (const Kv__GatherResponse *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__gather_response__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__gather_response__pack_to_buffer
-                     (const Kv__GatherResponse *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__gather_response__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__GatherResponse *
-       kv__gather_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__GatherResponse *)
-     protobuf_c_message_unpack (&kv__gather_response__descriptor,
-                                allocator, len, data);
-}
-void   kv__gather_response__free_unpacked
-                     (Kv__GatherResponse *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__gather_response__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__get_positions_request__shard__init
-                     (Kv__GetPositionsRequest__Shard         *message)
-{
-  static const Kv__GetPositionsRequest__Shard init_value = KV__GET_POSITIONS_REQUEST__SHARD__INIT;
-  *message = init_value;
-}
-void   kv__get_positions_request__init
-                     (Kv__GetPositionsRequest         *message)
-{
-  static const Kv__GetPositionsRequest init_value = KV__GET_POSITIONS_REQUEST__INIT;
-  *message = init_value;
-}
-size_t kv__get_positions_request__get_packed_size
-                     (const Kv__GetPositionsRequest *message)
-{
-  assert(message->base.descriptor == &kv__get_positions_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__get_positions_request__pack
-                     (const Kv__GetPositionsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__get_positions_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__get_positions_request__pack_to_buffer
-                     (const Kv__GetPositionsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__get_positions_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__GetPositionsRequest *
-       kv__get_positions_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__GetPositionsRequest *)
-     protobuf_c_message_unpack (&kv__get_positions_request__descriptor,
-                                allocator, len, data);
-}
-void   kv__get_positions_request__free_unpacked
-                     (Kv__GetPositionsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__get_positions_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__get_positions_response__position__init
-                     (Kv__GetPositionsResponse__Position         *message)
-{
-  static const Kv__GetPositionsResponse__Position init_value = KV__GET_POSITIONS_RESPONSE__POSITION__INIT;
-  *message = init_value;
-}
-void   kv__get_positions_response__init
-                     (Kv__GetPositionsResponse         *message)
-{
-  static const Kv__GetPositionsResponse init_value = KV__GET_POSITIONS_RESPONSE__INIT;
-  *message = init_value;
-}
-size_t kv__get_positions_response__get_packed_size
-                     (const Kv__GetPositionsResponse *message)
-{
-  assert(message->base.descriptor == &kv__get_positions_response__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__get_positions_response__pack
-                     (const Kv__GetPositionsResponse *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__get_positions_response__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__get_positions_response__pack_to_buffer
-                     (const Kv__GetPositionsResponse *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__get_positions_response__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__GetPositionsResponse *
-       kv__get_positions_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__GetPositionsResponse *)
-     protobuf_c_message_unpack (&kv__get_positions_response__descriptor,
-                                allocator, len, data);
-}
-void   kv__get_positions_response__free_unpacked
-                     (Kv__GetPositionsResponse *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__get_positions_response__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__get_commits_request__wanted__init
-                     (Kv__GetCommitsRequest__Wanted         *message)
-{
-  static const Kv__GetCommitsRequest__Wanted init_value = KV__GET_COMMITS_REQUEST__WANTED__INIT;
-  *message = init_value;
-}
-void   kv__get_commits_request__init
-                     (Kv__GetCommitsRequest         *message)
-{
-  static const Kv__GetCommitsRequest init_value = KV__GET_COMMITS_REQUEST__INIT;
-  *message = init_value;
-}
-size_t kv__get_commits_request__get_packed_size
-                     (const Kv__GetCommitsRequest *message)
-{
-  assert(message->base.descriptor == &kv__get_commits_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__get_commits_request__pack
-                     (const Kv__GetCommitsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__get_commits_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__get_commits_request__pack_to_buffer
-                     (const Kv__GetCommitsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__get_commits_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__GetCommitsRequest *
-       kv__get_commits_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__GetCommitsRequest *)
-     protobuf_c_message_unpack (&kv__get_commits_request__descriptor,
-                                allocator, len, data);
-}
-void   kv__get_commits_request__free_unpacked
-                     (Kv__GetCommitsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__get_commits_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   kv__get_commits_response__commit__init
-                     (Kv__GetCommitsResponse__Commit         *message)
-{
-  static const Kv__GetCommitsResponse__Commit init_value = KV__GET_COMMITS_RESPONSE__COMMIT__INIT;
-  *message = init_value;
-}
-void   kv__get_commits_response__init
-                     (Kv__GetCommitsResponse         *message)
-{
-  static const Kv__GetCommitsResponse init_value = KV__GET_COMMITS_RESPONSE__INIT;
-  *message = init_value;
-}
-size_t kv__get_commits_response__get_packed_size
-                     (const Kv__GetCommitsResponse *message)
-{
-  assert(message->base.descriptor == &kv__get_commits_response__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t kv__get_commits_response__pack
-                     (const Kv__GetCommitsResponse *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &kv__get_commits_response__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t kv__get_commits_response__pack_to_buffer
-                     (const Kv__GetCommitsResponse *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &kv__get_commits_response__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Kv__GetCommitsResponse *
-       kv__get_commits_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Kv__GetCommitsResponse *)
-     protobuf_c_message_unpack (&kv__get_commits_response__descriptor,
-                                allocator, len, data);
-}
-void   kv__get_commits_response__free_unpacked
-                     (Kv__GetCommitsResponse *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &kv__get_commits_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor kv__get_request__field_descriptors[5] =
@@ -2960,7 +1721,7 @@ const ProtobufCMessageDescriptor kv__condition__descriptor =
   (ProtobufCMessageInit) kv__condition__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[10] =
+static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[11] =
 {
   {
     "key",
@@ -3082,6 +1843,18 @@ static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[10] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "request_id",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__SetRequest, request_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__set_request__field_indices_by_name[] = {
   4,   /* field[4] = call */
@@ -3089,6 +1862,7 @@ static const unsigned kv__set_request__field_indices_by_name[] = {
   5,   /* field[5] = durability */
   9,   /* field[9] = keep_ttl */
   0,   /* field[0] = key */
+  10,   /* field[10] = request_id */
   2,   /* field[2] = ttl_ms */
   1,   /* field[1] = value */
   3,   /* field[3] = view */
@@ -3099,7 +1873,7 @@ static const ProtobufCIntRange kv__set_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 9, 7 },
-  { 0, 10 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor kv__set_request__descriptor =
 {
@@ -3109,7 +1883,7 @@ const ProtobufCMessageDescriptor kv__set_request__descriptor =
   "Kv__SetRequest",
   "kv",
   sizeof(Kv__SetRequest),
-  10,
+  11,
   kv__set_request__field_descriptors,
   kv__set_request__field_indices_by_name,
   2,  kv__set_request__number_ranges,
@@ -3373,7 +2147,7 @@ const ProtobufCMessageDescriptor kv__replicate_set_response__descriptor =
   (ProtobufCMessageInit) kv__replicate_set_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[7] =
 {
   {
     "key",
@@ -3447,19 +2221,32 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[6] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "request_id",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DeleteRequest, request_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__delete_request__field_indices_by_name[] = {
   2,   /* field[2] = call */
   4,   /* field[4] = condition */
   3,   /* field[3] = durability */
   0,   /* field[0] = key */
+  6,   /* field[6] = request_id */
   1,   /* field[1] = view */
   5,   /* field[5] = with_old_value */
 };
 static const ProtobufCIntRange kv__delete_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__delete_request__descriptor =
 {
@@ -3469,7 +2256,7 @@ const ProtobufCMessageDescriptor kv__delete_request__descriptor =
   "Kv__DeleteRequest",
   "kv",
   sizeof(Kv__DeleteRequest),
-  6,
+  7,
   kv__delete_request__field_descriptors,
   kv__delete_request__field_indices_by_name,
   1,  kv__delete_request__number_ranges,
@@ -3553,7 +2340,7 @@ const ProtobufCMessageDescriptor kv__delete_response__descriptor =
   (ProtobufCMessageInit) kv__delete_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__increment_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__increment_request__field_descriptors[9] =
 {
   {
     "key",
@@ -3639,6 +2426,30 @@ static const ProtobufCFieldDescriptor kv__increment_request__field_descriptors[7
     0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "request_id",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__IncrementRequest, request_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "zero_allowed",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__IncrementRequest, zero_allowed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__increment_request__field_indices_by_name[] = {
   1,   /* field[1] = amount */
@@ -3646,13 +2457,15 @@ static const unsigned kv__increment_request__field_indices_by_name[] = {
   5,   /* field[5] = durability */
   0,   /* field[0] = key */
   6,   /* field[6] = limit */
+  7,   /* field[7] = request_id */
   2,   /* field[2] = ttl_ms */
   3,   /* field[3] = view */
+  8,   /* field[8] = zero_allowed */
 };
 static const ProtobufCIntRange kv__increment_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor kv__increment_request__descriptor =
 {
@@ -3662,14 +2475,14 @@ const ProtobufCMessageDescriptor kv__increment_request__descriptor =
   "Kv__IncrementRequest",
   "kv",
   sizeof(Kv__IncrementRequest),
-  7,
+  9,
   kv__increment_request__field_descriptors,
   kv__increment_request__field_indices_by_name,
   1,  kv__increment_request__number_ranges,
   (ProtobufCMessageInit) kv__increment_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__touch_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__touch_request__field_descriptors[9] =
 {
   {
     "key",
@@ -3755,12 +2568,38 @@ static const ProtobufCFieldDescriptor kv__touch_request__field_descriptors[7] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "request_id",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TouchRequest, request_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "persist",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TouchRequest, persist),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__touch_request__field_indices_by_name[] = {
   4,   /* field[4] = call */
   6,   /* field[6] = condition */
   5,   /* field[5] = durability */
   0,   /* field[0] = key */
+  8,   /* field[8] = persist */
+  7,   /* field[7] = request_id */
   2,   /* field[2] = ttl_ms */
   3,   /* field[3] = view */
   1,   /* field[1] = with_value */
@@ -3768,7 +2607,7 @@ static const unsigned kv__touch_request__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__touch_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor kv__touch_request__descriptor =
 {
@@ -3778,7 +2617,7 @@ const ProtobufCMessageDescriptor kv__touch_request__descriptor =
   "Kv__TouchRequest",
   "kv",
   sizeof(Kv__TouchRequest),
-  7,
+  9,
   kv__touch_request__field_descriptors,
   kv__touch_request__field_indices_by_name,
   1,  kv__touch_request__number_ranges,
@@ -3926,7 +2765,7 @@ const ProtobufCMessageDescriptor kv__transact_request__operation__descriptor =
   (ProtobufCMessageInit) kv__transact_request__operation__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__transact_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__transact_request__field_descriptors[7] =
 {
   {
     "checks",
@@ -4000,19 +2839,32 @@ static const ProtobufCFieldDescriptor kv__transact_request__field_descriptors[6]
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "request_id",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TransactRequest, request_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__transact_request__field_indices_by_name[] = {
   4,   /* field[4] = call */
   0,   /* field[0] = checks */
   5,   /* field[5] = durability */
   2,   /* field[2] = otherwise */
+  6,   /* field[6] = request_id */
   1,   /* field[1] = then */
   3,   /* field[3] = view */
 };
 static const ProtobufCIntRange kv__transact_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__transact_request__descriptor =
 {
@@ -4022,14 +2874,14 @@ const ProtobufCMessageDescriptor kv__transact_request__descriptor =
   "Kv__TransactRequest",
   "kv",
   sizeof(Kv__TransactRequest),
-  6,
+  7,
   kv__transact_request__field_descriptors,
   kv__transact_request__field_indices_by_name,
   1,  kv__transact_request__number_ranges,
   (ProtobufCMessageInit) kv__transact_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[9] =
 {
   {
     "key",
@@ -4127,12 +2979,25 @@ static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[8] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "request_id",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LockRequest, request_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__lock_request__field_indices_by_name[] = {
   4,   /* field[4] = call */
   5,   /* field[5] = durability */
   0,   /* field[0] = key */
   1,   /* field[1] = owner */
+  8,   /* field[8] = request_id */
   7,   /* field[7] = ticket */
   2,   /* field[2] = ttl_ms */
   3,   /* field[3] = view */
@@ -4141,7 +3006,7 @@ static const unsigned kv__lock_request__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__lock_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor kv__lock_request__descriptor =
 {
@@ -4151,7 +3016,7 @@ const ProtobufCMessageDescriptor kv__lock_request__descriptor =
   "Kv__LockRequest",
   "kv",
   sizeof(Kv__LockRequest),
-  8,
+  9,
   kv__lock_request__field_descriptors,
   kv__lock_request__field_indices_by_name,
   1,  kv__lock_request__number_ranges,
@@ -4659,75 +3524,6 @@ const ProtobufCMessageDescriptor kv__watch_response__descriptor =
   (ProtobufCMessageInit) kv__watch_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__raise_versions_request__field_descriptors[2] =
-{
-  {
-    "shard",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RaiseVersionsRequest, shard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "above",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RaiseVersionsRequest, above),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__raise_versions_request__field_indices_by_name[] = {
-  1,   /* field[1] = above */
-  0,   /* field[0] = shard */
-};
-static const ProtobufCIntRange kv__raise_versions_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.RaiseVersionsRequest",
-  "RaiseVersionsRequest",
-  "Kv__RaiseVersionsRequest",
-  "kv",
-  sizeof(Kv__RaiseVersionsRequest),
-  2,
-  kv__raise_versions_request__field_descriptors,
-  kv__raise_versions_request__field_indices_by_name,
-  1,  kv__raise_versions_request__number_ranges,
-  (ProtobufCMessageInit) kv__raise_versions_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-#define kv__raise_versions_response__field_descriptors NULL
-#define kv__raise_versions_response__field_indices_by_name NULL
-#define kv__raise_versions_response__number_ranges NULL
-const ProtobufCMessageDescriptor kv__raise_versions_response__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.RaiseVersionsResponse",
-  "RaiseVersionsResponse",
-  "Kv__RaiseVersionsResponse",
-  "kv",
-  sizeof(Kv__RaiseVersionsResponse),
-  0,
-  kv__raise_versions_response__field_descriptors,
-  kv__raise_versions_response__field_indices_by_name,
-  0,  kv__raise_versions_response__number_ranges,
-  (ProtobufCMessageInit) kv__raise_versions_response__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
 static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_descriptors[5] =
 {
   {
@@ -5116,1171 +3912,6 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_response__descriptor =
   kv__get_shard_contents_response__field_indices_by_name,
   1,  kv__get_shard_contents_response__number_ranges,
   (ProtobufCMessageInit) kv__get_shard_contents_response__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__get_status_request__field_descriptors[1] =
-{
-  {
-    "with_load",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusRequest, with_load),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__get_status_request__field_indices_by_name[] = {
-  0,   /* field[0] = with_load */
-};
-static const ProtobufCIntRange kv__get_status_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GetStatusRequest",
-  "GetStatusRequest",
-  "Kv__GetStatusRequest",
-  "kv",
-  sizeof(Kv__GetStatusRequest),
-  1,
-  kv__get_status_request__field_descriptors,
-  kv__get_status_request__field_indices_by_name,
-  1,  kv__get_status_request__number_ranges,
-  (ProtobufCMessageInit) kv__get_status_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[19] =
-{
-  {
-    "node",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, node),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "server_version",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, server_version),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "map_epoch",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, map_epoch),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "num_shards",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, num_shards),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "uptime_ms",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, uptime_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "memory_bytes",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, memory_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "memory_limit_bytes",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, memory_limit_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "shards",
-    8,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__GetStatusResponse, n_shards),
-    offsetof(Kv__GetStatusResponse, shards),
-    &kv__shard_status__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "map_error",
-    9,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, map_error),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "draining",
-    10,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, draining),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "cluster",
-    12,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, cluster),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "registry",
-    13,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, registry),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "connections",
-    15,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, connections),
-    &kv__connection_usage__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "problems",
-    17,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__GetStatusResponse, n_problems),
-    offsetof(Kv__GetStatusResponse, problems),
-    &kv__problem_report__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "peers",
-    18,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__GetStatusResponse, n_peers),
-    offsetof(Kv__GetStatusResponse, peers),
-    &kv__peer_status__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "load",
-    19,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__GetStatusResponse, n_load),
-    offsetof(Kv__GetStatusResponse, load),
-    &kv__load_sample__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "settings",
-    20,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, settings),
-    &kv__settings__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "memory_parts",
-    21,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__GetStatusResponse, n_memory_parts),
-    offsetof(Kv__GetStatusResponse, memory_parts),
-    &kv__memory_part__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "memory_budget_bytes",
-    22,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetStatusResponse, memory_budget_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__get_status_response__field_indices_by_name[] = {
-  10,   /* field[10] = cluster */
-  12,   /* field[12] = connections */
-  9,   /* field[9] = draining */
-  15,   /* field[15] = load */
-  2,   /* field[2] = map_epoch */
-  8,   /* field[8] = map_error */
-  18,   /* field[18] = memory_budget_bytes */
-  5,   /* field[5] = memory_bytes */
-  6,   /* field[6] = memory_limit_bytes */
-  17,   /* field[17] = memory_parts */
-  0,   /* field[0] = node */
-  3,   /* field[3] = num_shards */
-  14,   /* field[14] = peers */
-  13,   /* field[13] = problems */
-  11,   /* field[11] = registry */
-  1,   /* field[1] = server_version */
-  16,   /* field[16] = settings */
-  7,   /* field[7] = shards */
-  4,   /* field[4] = uptime_ms */
-};
-static const ProtobufCIntRange kv__get_status_response__number_ranges[4 + 1] =
-{
-  { 1, 0 },
-  { 12, 10 },
-  { 15, 12 },
-  { 17, 13 },
-  { 0, 19 }
-};
-const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GetStatusResponse",
-  "GetStatusResponse",
-  "Kv__GetStatusResponse",
-  "kv",
-  sizeof(Kv__GetStatusResponse),
-  19,
-  kv__get_status_response__field_descriptors,
-  kv__get_status_response__field_indices_by_name,
-  4,  kv__get_status_response__number_ranges,
-  (ProtobufCMessageInit) kv__get_status_response__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__settings__field_descriptors[4] =
-{
-  {
-    "durability",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Settings, durability),
-    &kv__durability__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "max_key_bytes",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Settings, max_key_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "max_value_bytes",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Settings, max_value_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "revision",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__Settings, revision),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__settings__field_indices_by_name[] = {
-  0,   /* field[0] = durability */
-  1,   /* field[1] = max_key_bytes */
-  2,   /* field[2] = max_value_bytes */
-  3,   /* field[3] = revision */
-};
-static const ProtobufCIntRange kv__settings__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 4 }
-};
-const ProtobufCMessageDescriptor kv__settings__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.Settings",
-  "Settings",
-  "Kv__Settings",
-  "kv",
-  sizeof(Kv__Settings),
-  4,
-  kv__settings__field_descriptors,
-  kv__settings__field_indices_by_name,
-  1,  kv__settings__number_ranges,
-  (ProtobufCMessageInit) kv__settings__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[3] =
-{
-  {
-    "durability",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ChangeSettingsRequest, durability),
-    &kv__durability__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "max_key_bytes",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ChangeSettingsRequest, max_key_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "max_value_bytes",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ChangeSettingsRequest, max_value_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__change_settings_request__field_indices_by_name[] = {
-  0,   /* field[0] = durability */
-  1,   /* field[1] = max_key_bytes */
-  2,   /* field[2] = max_value_bytes */
-};
-static const ProtobufCIntRange kv__change_settings_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.ChangeSettingsRequest",
-  "ChangeSettingsRequest",
-  "Kv__ChangeSettingsRequest",
-  "kv",
-  sizeof(Kv__ChangeSettingsRequest),
-  3,
-  kv__change_settings_request__field_descriptors,
-  kv__change_settings_request__field_indices_by_name,
-  1,  kv__change_settings_request__number_ranges,
-  (ProtobufCMessageInit) kv__change_settings_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__problem_report__field_descriptors[7] =
-{
-  {
-    "kind",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ProblemReport, kind),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "severity",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ProblemReport, severity),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "subject",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ProblemReport, subject),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "nodes",
-    4,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Kv__ProblemReport, n_nodes),
-    offsetof(Kv__ProblemReport, nodes),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "shards",
-    5,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_INT32,
-    offsetof(Kv__ProblemReport, n_shards),
-    offsetof(Kv__ProblemReport, shards),
-    NULL,
-    NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "summary",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ProblemReport, summary),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "remedy",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ProblemReport, remedy),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__problem_report__field_indices_by_name[] = {
-  0,   /* field[0] = kind */
-  3,   /* field[3] = nodes */
-  6,   /* field[6] = remedy */
-  1,   /* field[1] = severity */
-  4,   /* field[4] = shards */
-  2,   /* field[2] = subject */
-  5,   /* field[5] = summary */
-};
-static const ProtobufCIntRange kv__problem_report__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 7 }
-};
-const ProtobufCMessageDescriptor kv__problem_report__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.ProblemReport",
-  "ProblemReport",
-  "Kv__ProblemReport",
-  "kv",
-  sizeof(Kv__ProblemReport),
-  7,
-  kv__problem_report__field_descriptors,
-  kv__problem_report__field_indices_by_name,
-  1,  kv__problem_report__number_ranges,
-  (ProtobufCMessageInit) kv__problem_report__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__peer_status__field_descriptors[7] =
-{
-  {
-    "node",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__PeerStatus, node),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "reached",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__PeerStatus, reached),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "heard",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__PeerStatus, heard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "lost",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__PeerStatus, lost),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "unstable",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__PeerStatus, unstable),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "ended",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__PeerStatus, ended),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "down",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__PeerStatus, down),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__peer_status__field_indices_by_name[] = {
-  6,   /* field[6] = down */
-  5,   /* field[5] = ended */
-  2,   /* field[2] = heard */
-  3,   /* field[3] = lost */
-  0,   /* field[0] = node */
-  1,   /* field[1] = reached */
-  4,   /* field[4] = unstable */
-};
-static const ProtobufCIntRange kv__peer_status__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 7 }
-};
-const ProtobufCMessageDescriptor kv__peer_status__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.PeerStatus",
-  "PeerStatus",
-  "Kv__PeerStatus",
-  "kv",
-  sizeof(Kv__PeerStatus),
-  7,
-  kv__peer_status__field_descriptors,
-  kv__peer_status__field_indices_by_name,
-  1,  kv__peer_status__number_ranges,
-  (ProtobufCMessageInit) kv__peer_status__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__load_sample__field_descriptors[6] =
-{
-  {
-    "age_ms",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__LoadSample, age_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "duration_ms",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__LoadSample, duration_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "requests",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__LoadSample, requests),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "median_microseconds",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__LoadSample, median_microseconds),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "p99_microseconds",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__LoadSample, p99_microseconds),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "memory_bytes",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__LoadSample, memory_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__load_sample__field_indices_by_name[] = {
-  0,   /* field[0] = age_ms */
-  1,   /* field[1] = duration_ms */
-  3,   /* field[3] = median_microseconds */
-  5,   /* field[5] = memory_bytes */
-  4,   /* field[4] = p99_microseconds */
-  2,   /* field[2] = requests */
-};
-static const ProtobufCIntRange kv__load_sample__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 6 }
-};
-const ProtobufCMessageDescriptor kv__load_sample__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.LoadSample",
-  "LoadSample",
-  "Kv__LoadSample",
-  "kv",
-  sizeof(Kv__LoadSample),
-  6,
-  kv__load_sample__field_descriptors,
-  kv__load_sample__field_indices_by_name,
-  1,  kv__load_sample__number_ranges,
-  (ProtobufCMessageInit) kv__load_sample__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__memory_part__field_descriptors[2] =
-{
-  {
-    "name",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__MemoryPart, name),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "bytes",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__MemoryPart, bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__memory_part__field_indices_by_name[] = {
-  1,   /* field[1] = bytes */
-  0,   /* field[0] = name */
-};
-static const ProtobufCIntRange kv__memory_part__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor kv__memory_part__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.MemoryPart",
-  "MemoryPart",
-  "Kv__MemoryPart",
-  "kv",
-  sizeof(Kv__MemoryPart),
-  2,
-  kv__memory_part__field_descriptors,
-  kv__memory_part__field_indices_by_name,
-  1,  kv__memory_part__number_ranges,
-  (ProtobufCMessageInit) kv__memory_part__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__connection_usage__field_descriptors[7] =
-{
-  {
-    "count",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ConnectionUsage, count),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "limit",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ConnectionUsage, limit),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "reserved",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ConnectionUsage, reserved),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "bytes",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ConnectionUsage, bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "limit_bytes",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ConnectionUsage, limit_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "ended_for_memory",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ConnectionUsage, ended_for_memory),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "turned_away",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ConnectionUsage, turned_away),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__connection_usage__field_indices_by_name[] = {
-  3,   /* field[3] = bytes */
-  0,   /* field[0] = count */
-  5,   /* field[5] = ended_for_memory */
-  1,   /* field[1] = limit */
-  4,   /* field[4] = limit_bytes */
-  2,   /* field[2] = reserved */
-  6,   /* field[6] = turned_away */
-};
-static const ProtobufCIntRange kv__connection_usage__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 7 }
-};
-const ProtobufCMessageDescriptor kv__connection_usage__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.ConnectionUsage",
-  "ConnectionUsage",
-  "Kv__ConnectionUsage",
-  "kv",
-  sizeof(Kv__ConnectionUsage),
-  7,
-  kv__connection_usage__field_descriptors,
-  kv__connection_usage__field_indices_by_name,
-  1,  kv__connection_usage__number_ranges,
-  (ProtobufCMessageInit) kv__connection_usage__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[14] =
-{
-  {
-    "shard",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ShardStatus, shard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "state",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ShardStatus, state),
-    &kv__shard_state__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "keys",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ShardStatus, keys),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "bytes",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ShardStatus, bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "tombstones",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ShardStatus, tombstones),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "copied_keys",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ShardStatus, copied_keys),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "copied_bytes",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ShardStatus, copied_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "source",
-    8,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ShardStatus, source),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "awaited",
-    9,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Kv__ShardStatus, n_awaited),
-    offsetof(Kv__ShardStatus, awaited),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "epoch",
-    10,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ShardStatus, epoch),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "members",
-    11,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__ShardStatus, n_members),
-    offsetof(Kv__ShardStatus, members),
-    &kv__member__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "copy_elapsed_ms",
-    14,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ShardStatus, copy_elapsed_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "digest",
-    15,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__ShardStatus, digest),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "joining",
-    17,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__ShardStatus, n_joining),
-    offsetof(Kv__ShardStatus, joining),
-    &kv__member__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__shard_status__field_indices_by_name[] = {
-  8,   /* field[8] = awaited */
-  3,   /* field[3] = bytes */
-  6,   /* field[6] = copied_bytes */
-  5,   /* field[5] = copied_keys */
-  11,   /* field[11] = copy_elapsed_ms */
-  12,   /* field[12] = digest */
-  9,   /* field[9] = epoch */
-  13,   /* field[13] = joining */
-  2,   /* field[2] = keys */
-  10,   /* field[10] = members */
-  0,   /* field[0] = shard */
-  7,   /* field[7] = source */
-  1,   /* field[1] = state */
-  4,   /* field[4] = tombstones */
-};
-static const ProtobufCIntRange kv__shard_status__number_ranges[3 + 1] =
-{
-  { 1, 0 },
-  { 14, 11 },
-  { 17, 13 },
-  { 0, 14 }
-};
-const ProtobufCMessageDescriptor kv__shard_status__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.ShardStatus",
-  "ShardStatus",
-  "Kv__ShardStatus",
-  "kv",
-  sizeof(Kv__ShardStatus),
-  14,
-  kv__shard_status__field_descriptors,
-  kv__shard_status__field_indices_by_name,
-  3,  kv__shard_status__number_ranges,
-  (ProtobufCMessageInit) kv__shard_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__hello__field_descriptors[13] =
@@ -6674,134 +4305,6 @@ const ProtobufCMessageDescriptor kv__get_view_request__descriptor =
   (ProtobufCMessageInit) kv__get_view_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__recover_request__field_descriptors[4] =
-{
-  {
-    "shard",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RecoverRequest, shard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "without",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RecoverRequest, without),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "confirmed",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RecoverRequest, confirmed),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "acknowledged_view",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RecoverRequest, acknowledged_view),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__recover_request__field_indices_by_name[] = {
-  3,   /* field[3] = acknowledged_view */
-  2,   /* field[2] = confirmed */
-  0,   /* field[0] = shard */
-  1,   /* field[1] = without */
-};
-static const ProtobufCIntRange kv__recover_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 4 }
-};
-const ProtobufCMessageDescriptor kv__recover_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.RecoverRequest",
-  "RecoverRequest",
-  "Kv__RecoverRequest",
-  "kv",
-  sizeof(Kv__RecoverRequest),
-  4,
-  kv__recover_request__field_descriptors,
-  kv__recover_request__field_indices_by_name,
-  1,  kv__recover_request__number_ranges,
-  (ProtobufCMessageInit) kv__recover_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__recover_response__field_descriptors[2] =
-{
-  {
-    "message",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RecoverResponse, message),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "applies",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RecoverResponse, applies),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__recover_response__field_indices_by_name[] = {
-  1,   /* field[1] = applies */
-  0,   /* field[0] = message */
-};
-static const ProtobufCIntRange kv__recover_response__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor kv__recover_response__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.RecoverResponse",
-  "RecoverResponse",
-  "Kv__RecoverResponse",
-  "kv",
-  sizeof(Kv__RecoverResponse),
-  2,
-  kv__recover_response__field_descriptors,
-  kv__recover_response__field_indices_by_name,
-  1,  kv__recover_response__number_ranges,
-  (ProtobufCMessageInit) kv__recover_response__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
 static const ProtobufCFieldDescriptor kv__authenticate_request__field_descriptors[1] =
 {
   {
@@ -7012,1263 +4515,6 @@ const ProtobufCMessageDescriptor kv__member__descriptor =
   (ProtobufCMessageInit) kv__member__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__introduce_request__field_descriptors[5] =
-{
-  {
-    "cluster",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__IntroduceRequest, cluster),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "node",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__IntroduceRequest, node),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "process",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__IntroduceRequest, process),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "challenge",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__IntroduceRequest, challenge),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "proof",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__IntroduceRequest, proof),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__introduce_request__field_indices_by_name[] = {
-  3,   /* field[3] = challenge */
-  0,   /* field[0] = cluster */
-  1,   /* field[1] = node */
-  2,   /* field[2] = process */
-  4,   /* field[4] = proof */
-};
-static const ProtobufCIntRange kv__introduce_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 5 }
-};
-const ProtobufCMessageDescriptor kv__introduce_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.IntroduceRequest",
-  "IntroduceRequest",
-  "Kv__IntroduceRequest",
-  "kv",
-  sizeof(Kv__IntroduceRequest),
-  5,
-  kv__introduce_request__field_descriptors,
-  kv__introduce_request__field_indices_by_name,
-  1,  kv__introduce_request__number_ranges,
-  (ProtobufCMessageInit) kv__introduce_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__introduce_response__field_descriptors[1] =
-{
-  {
-    "proof",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__IntroduceResponse, proof),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__introduce_response__field_indices_by_name[] = {
-  0,   /* field[0] = proof */
-};
-static const ProtobufCIntRange kv__introduce_response__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor kv__introduce_response__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.IntroduceResponse",
-  "IntroduceResponse",
-  "Kv__IntroduceResponse",
-  "kv",
-  sizeof(Kv__IntroduceResponse),
-  1,
-  kv__introduce_response__field_descriptors,
-  kv__introduce_response__field_indices_by_name,
-  1,  kv__introduce_response__number_ranges,
-  (ProtobufCMessageInit) kv__introduce_response__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__registry_entry__field_descriptors[3] =
-{
-  {
-    "key",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RegistryEntry, key),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "value",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RegistryEntry, value),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "revision",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RegistryEntry, revision),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__registry_entry__field_indices_by_name[] = {
-  0,   /* field[0] = key */
-  2,   /* field[2] = revision */
-  1,   /* field[1] = value */
-};
-static const ProtobufCIntRange kv__registry_entry__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor kv__registry_entry__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.RegistryEntry",
-  "RegistryEntry",
-  "Kv__RegistryEntry",
-  "kv",
-  sizeof(Kv__RegistryEntry),
-  3,
-  kv__registry_entry__field_descriptors,
-  kv__registry_entry__field_indices_by_name,
-  1,  kv__registry_entry__number_ranges,
-  (ProtobufCMessageInit) kv__registry_entry__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[7] =
-{
-  {
-    "node",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatRequest, node),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "process",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatRequest, process),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "incarnation",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatRequest, incarnation),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "known_process",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatRequest, known_process),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "known_change",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatRequest, known_change),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "wall_ms",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatRequest, wall_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "padding",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatRequest, padding),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__heartbeat_request__field_indices_by_name[] = {
-  2,   /* field[2] = incarnation */
-  4,   /* field[4] = known_change */
-  3,   /* field[3] = known_process */
-  0,   /* field[0] = node */
-  6,   /* field[6] = padding */
-  1,   /* field[1] = process */
-  5,   /* field[5] = wall_ms */
-};
-static const ProtobufCIntRange kv__heartbeat_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 7 }
-};
-const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.HeartbeatRequest",
-  "HeartbeatRequest",
-  "Kv__HeartbeatRequest",
-  "kv",
-  sizeof(Kv__HeartbeatRequest),
-  7,
-  kv__heartbeat_request__field_descriptors,
-  kv__heartbeat_request__field_indices_by_name,
-  1,  kv__heartbeat_request__number_ranges,
-  (ProtobufCMessageInit) kv__heartbeat_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[18] =
-{
-  {
-    "process",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, process),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "incarnation",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, incarnation),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "granted",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, granted),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "views",
-    4,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__HeartbeatResponse, n_views),
-    offsetof(Kv__HeartbeatResponse, views),
-    &kv__registry_entry__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "change",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, change),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "wall_ms",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, wall_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "has_room",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, has_room),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "unflushed_ms",
-    8,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, unflushed_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "leaving",
-    9,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, leaving),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "down",
-    10,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Kv__HeartbeatResponse, n_down),
-    offsetof(Kv__HeartbeatResponse, down),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "late",
-    11,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Kv__HeartbeatResponse, n_late),
-    offsetof(Kv__HeartbeatResponse, late),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "slow",
-    12,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Kv__HeartbeatResponse, n_slow),
-    offsetof(Kv__HeartbeatResponse, slow),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "padding",
-    13,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, padding),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "flush_ms",
-    14,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, flush_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "disk_fails",
-    15,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, disk_fails),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "copying",
-    16,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, copying),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "memory_percent",
-    17,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, memory_percent),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "calls_crowded",
-    18,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, calls_crowded),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
-  17,   /* field[17] = calls_crowded */
-  4,   /* field[4] = change */
-  15,   /* field[15] = copying */
-  14,   /* field[14] = disk_fails */
-  9,   /* field[9] = down */
-  13,   /* field[13] = flush_ms */
-  2,   /* field[2] = granted */
-  6,   /* field[6] = has_room */
-  1,   /* field[1] = incarnation */
-  10,   /* field[10] = late */
-  8,   /* field[8] = leaving */
-  16,   /* field[16] = memory_percent */
-  12,   /* field[12] = padding */
-  0,   /* field[0] = process */
-  11,   /* field[11] = slow */
-  7,   /* field[7] = unflushed_ms */
-  3,   /* field[3] = views */
-  5,   /* field[5] = wall_ms */
-};
-static const ProtobufCIntRange kv__heartbeat_response__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 18 }
-};
-const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.HeartbeatResponse",
-  "HeartbeatResponse",
-  "Kv__HeartbeatResponse",
-  "kv",
-  sizeof(Kv__HeartbeatResponse),
-  18,
-  kv__heartbeat_response__field_descriptors,
-  kv__heartbeat_response__field_indices_by_name,
-  1,  kv__heartbeat_response__number_ranges,
-  (ProtobufCMessageInit) kv__heartbeat_response__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__store_request__field_descriptors[4] =
-{
-  {
-    "runs",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest, runs),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "now_ms",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest, now_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "flush",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest, flush),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "views",
-    4,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__StoreRequest, n_views),
-    offsetof(Kv__StoreRequest, views),
-    &kv__registry_entry__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__store_request__field_indices_by_name[] = {
-  2,   /* field[2] = flush */
-  1,   /* field[1] = now_ms */
-  0,   /* field[0] = runs */
-  3,   /* field[3] = views */
-};
-static const ProtobufCIntRange kv__store_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 4 }
-};
-const ProtobufCMessageDescriptor kv__store_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.StoreRequest",
-  "StoreRequest",
-  "Kv__StoreRequest",
-  "kv",
-  sizeof(Kv__StoreRequest),
-  4,
-  kv__store_request__field_descriptors,
-  kv__store_request__field_indices_by_name,
-  1,  kv__store_request__number_ranges,
-  (ProtobufCMessageInit) kv__store_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__store_response__field_descriptors[1] =
-{
-  {
-    "positions",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__StoreResponse, positions),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__store_response__field_indices_by_name[] = {
-  0,   /* field[0] = positions */
-};
-static const ProtobufCIntRange kv__store_response__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor kv__store_response__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.StoreResponse",
-  "StoreResponse",
-  "Kv__StoreResponse",
-  "kv",
-  sizeof(Kv__StoreResponse),
-  1,
-  kv__store_response__field_descriptors,
-  kv__store_response__field_indices_by_name,
-  1,  kv__store_response__number_ranges,
-  (ProtobufCMessageInit) kv__store_response__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__gather_request__field_descriptors[4] =
-{
-  {
-    "shard",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GatherRequest, shard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "view",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GatherRequest, view),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "after",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GatherRequest, after),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "views",
-    4,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__GatherRequest, n_views),
-    offsetof(Kv__GatherRequest, views),
-    &kv__registry_entry__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__gather_request__field_indices_by_name[] = {
-  2,   /* field[2] = after */
-  0,   /* field[0] = shard */
-  1,   /* field[1] = view */
-  3,   /* field[3] = views */
-};
-static const ProtobufCIntRange kv__gather_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 4 }
-};
-const ProtobufCMessageDescriptor kv__gather_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GatherRequest",
-  "GatherRequest",
-  "Kv__GatherRequest",
-  "kv",
-  sizeof(Kv__GatherRequest),
-  4,
-  kv__gather_request__field_descriptors,
-  kv__gather_request__field_indices_by_name,
-  1,  kv__gather_request__number_ranges,
-  (ProtobufCMessageInit) kv__gather_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__gather_response__field_descriptors[2] =
-{
-  {
-    "entries",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GatherResponse, entries),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "now_ms",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GatherResponse, now_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__gather_response__field_indices_by_name[] = {
-  0,   /* field[0] = entries */
-  1,   /* field[1] = now_ms */
-};
-static const ProtobufCIntRange kv__gather_response__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor kv__gather_response__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GatherResponse",
-  "GatherResponse",
-  "Kv__GatherResponse",
-  "kv",
-  sizeof(Kv__GatherResponse),
-  2,
-  kv__gather_response__field_descriptors,
-  kv__gather_response__field_indices_by_name,
-  1,  kv__gather_response__number_ranges,
-  (ProtobufCMessageInit) kv__gather_response__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__get_positions_request__shard__field_descriptors[3] =
-{
-  {
-    "shard",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetPositionsRequest__Shard, shard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "view",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetPositionsRequest__Shard, view),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "entry",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetPositionsRequest__Shard, entry),
-    &kv__registry_entry__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__get_positions_request__shard__field_indices_by_name[] = {
-  2,   /* field[2] = entry */
-  0,   /* field[0] = shard */
-  1,   /* field[1] = view */
-};
-static const ProtobufCIntRange kv__get_positions_request__shard__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor kv__get_positions_request__shard__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GetPositionsRequest.Shard",
-  "Shard",
-  "Kv__GetPositionsRequest__Shard",
-  "kv",
-  sizeof(Kv__GetPositionsRequest__Shard),
-  3,
-  kv__get_positions_request__shard__field_descriptors,
-  kv__get_positions_request__shard__field_indices_by_name,
-  1,  kv__get_positions_request__shard__number_ranges,
-  (ProtobufCMessageInit) kv__get_positions_request__shard__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__get_positions_request__field_descriptors[1] =
-{
-  {
-    "shards",
-    1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__GetPositionsRequest, n_shards),
-    offsetof(Kv__GetPositionsRequest, shards),
-    &kv__get_positions_request__shard__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__get_positions_request__field_indices_by_name[] = {
-  0,   /* field[0] = shards */
-};
-static const ProtobufCIntRange kv__get_positions_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor kv__get_positions_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GetPositionsRequest",
-  "GetPositionsRequest",
-  "Kv__GetPositionsRequest",
-  "kv",
-  sizeof(Kv__GetPositionsRequest),
-  1,
-  kv__get_positions_request__field_descriptors,
-  kv__get_positions_request__field_indices_by_name,
-  1,  kv__get_positions_request__number_ranges,
-  (ProtobufCMessageInit) kv__get_positions_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__get_positions_response__position__field_descriptors[5] =
-{
-  {
-    "shard",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetPositionsResponse__Position, shard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetPositionsResponse__Position, version),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "mixed",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetPositionsResponse__Position, mixed),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "newest_version",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetPositionsResponse__Position, newest_version),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "has_witnessed_sets",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetPositionsResponse__Position, has_witnessed_sets),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__get_positions_response__position__field_indices_by_name[] = {
-  4,   /* field[4] = has_witnessed_sets */
-  2,   /* field[2] = mixed */
-  3,   /* field[3] = newest_version */
-  0,   /* field[0] = shard */
-  1,   /* field[1] = version */
-};
-static const ProtobufCIntRange kv__get_positions_response__position__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 5 }
-};
-const ProtobufCMessageDescriptor kv__get_positions_response__position__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GetPositionsResponse.Position",
-  "Position",
-  "Kv__GetPositionsResponse__Position",
-  "kv",
-  sizeof(Kv__GetPositionsResponse__Position),
-  5,
-  kv__get_positions_response__position__field_descriptors,
-  kv__get_positions_response__position__field_indices_by_name,
-  1,  kv__get_positions_response__position__number_ranges,
-  (ProtobufCMessageInit) kv__get_positions_response__position__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__get_positions_response__field_descriptors[3] =
-{
-  {
-    "incarnation",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetPositionsResponse, incarnation),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "intact_since",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetPositionsResponse, intact_since),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "positions",
-    3,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__GetPositionsResponse, n_positions),
-    offsetof(Kv__GetPositionsResponse, positions),
-    &kv__get_positions_response__position__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__get_positions_response__field_indices_by_name[] = {
-  0,   /* field[0] = incarnation */
-  1,   /* field[1] = intact_since */
-  2,   /* field[2] = positions */
-};
-static const ProtobufCIntRange kv__get_positions_response__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor kv__get_positions_response__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GetPositionsResponse",
-  "GetPositionsResponse",
-  "Kv__GetPositionsResponse",
-  "kv",
-  sizeof(Kv__GetPositionsResponse),
-  3,
-  kv__get_positions_response__field_descriptors,
-  kv__get_positions_response__field_indices_by_name,
-  1,  kv__get_positions_response__number_ranges,
-  (ProtobufCMessageInit) kv__get_positions_response__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__get_commits_request__wanted__field_descriptors[2] =
-{
-  {
-    "shard",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetCommitsRequest__Wanted, shard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetCommitsRequest__Wanted, version),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__get_commits_request__wanted__field_indices_by_name[] = {
-  0,   /* field[0] = shard */
-  1,   /* field[1] = version */
-};
-static const ProtobufCIntRange kv__get_commits_request__wanted__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor kv__get_commits_request__wanted__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GetCommitsRequest.Wanted",
-  "Wanted",
-  "Kv__GetCommitsRequest__Wanted",
-  "kv",
-  sizeof(Kv__GetCommitsRequest__Wanted),
-  2,
-  kv__get_commits_request__wanted__field_descriptors,
-  kv__get_commits_request__wanted__field_indices_by_name,
-  1,  kv__get_commits_request__wanted__number_ranges,
-  (ProtobufCMessageInit) kv__get_commits_request__wanted__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__get_commits_request__field_descriptors[1] =
-{
-  {
-    "shards",
-    1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__GetCommitsRequest, n_shards),
-    offsetof(Kv__GetCommitsRequest, shards),
-    &kv__get_commits_request__wanted__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__get_commits_request__field_indices_by_name[] = {
-  0,   /* field[0] = shards */
-};
-static const ProtobufCIntRange kv__get_commits_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor kv__get_commits_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GetCommitsRequest",
-  "GetCommitsRequest",
-  "Kv__GetCommitsRequest",
-  "kv",
-  sizeof(Kv__GetCommitsRequest),
-  1,
-  kv__get_commits_request__field_descriptors,
-  kv__get_commits_request__field_indices_by_name,
-  1,  kv__get_commits_request__number_ranges,
-  (ProtobufCMessageInit) kv__get_commits_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__get_commits_response__commit__field_descriptors[3] =
-{
-  {
-    "shard",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_INT32,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetCommitsResponse__Commit, shard),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "view",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetCommitsResponse__Commit, view),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetCommitsResponse__Commit, version),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__get_commits_response__commit__field_indices_by_name[] = {
-  0,   /* field[0] = shard */
-  2,   /* field[2] = version */
-  1,   /* field[1] = view */
-};
-static const ProtobufCIntRange kv__get_commits_response__commit__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor kv__get_commits_response__commit__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GetCommitsResponse.Commit",
-  "Commit",
-  "Kv__GetCommitsResponse__Commit",
-  "kv",
-  sizeof(Kv__GetCommitsResponse__Commit),
-  3,
-  kv__get_commits_response__commit__field_descriptors,
-  kv__get_commits_response__commit__field_indices_by_name,
-  1,  kv__get_commits_response__commit__number_ranges,
-  (ProtobufCMessageInit) kv__get_commits_response__commit__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__get_commits_response__field_descriptors[1] =
-{
-  {
-    "commits",
-    1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__GetCommitsResponse, n_commits),
-    offsetof(Kv__GetCommitsResponse, commits),
-    &kv__get_commits_response__commit__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__get_commits_response__field_indices_by_name[] = {
-  0,   /* field[0] = commits */
-};
-static const ProtobufCIntRange kv__get_commits_response__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor kv__get_commits_response__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.GetCommitsResponse",
-  "GetCommitsResponse",
-  "Kv__GetCommitsResponse",
-  "kv",
-  sizeof(Kv__GetCommitsResponse),
-  1,
-  kv__get_commits_response__field_descriptors,
-  kv__get_commits_response__field_indices_by_name,
-  1,  kv__get_commits_response__number_ranges,
-  (ProtobufCMessageInit) kv__get_commits_response__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
 static const ProtobufCEnumValue kv__durability__enum_values_by_number[4] =
 {
   { "OF_SERVER", "KV__DURABILITY__OF_SERVER", 0 },
@@ -8301,80 +4547,40 @@ const ProtobufCEnumDescriptor kv__durability__descriptor =
   kv__durability__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCEnumValue kv__shard_state__enum_values_by_number[5] =
-{
-  { "ABSENT", "KV__SHARD_STATE__ABSENT", 0 },
-  { "JOINING", "KV__SHARD_STATE__JOINING", 1 },
-  { "SERVING", "KV__SHARD_STATE__SERVING", 2 },
-  { "LEAVING", "KV__SHARD_STATE__LEAVING", 3 },
-  { "WAITING", "KV__SHARD_STATE__WAITING", 4 },
-};
-static const ProtobufCIntRange kv__shard_state__value_ranges[] = {
-{0, 0},{0, 5}
-};
-static const ProtobufCEnumValueIndex kv__shard_state__enum_values_by_name[5] =
-{
-  { "ABSENT", 0 },
-  { "JOINING", 1 },
-  { "LEAVING", 3 },
-  { "SERVING", 2 },
-  { "WAITING", 4 },
-};
-const ProtobufCEnumDescriptor kv__shard_state__descriptor =
-{
-  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
-  "kv.ShardState",
-  "ShardState",
-  "Kv__ShardState",
-  "kv",
-  5,
-  kv__shard_state__enum_values_by_number,
-  5,
-  kv__shard_state__enum_values_by_name,
-  1,
-  kv__shard_state__value_ranges,
-  NULL,NULL,NULL,NULL   /* reserved[1234] */
-};
-static const ProtobufCMethodDescriptor kv__kv__method_descriptors[18] =
+static const ProtobufCMethodDescriptor kv__kv__method_descriptors[15] =
 {
   { "Get", &kv__get_request__descriptor, &kv__get_response__descriptor },
   { "Set", &kv__set_request__descriptor, &kv__set_response__descriptor },
   { "Delete", &kv__delete_request__descriptor, &kv__delete_response__descriptor },
   { "GetShardContents", &kv__get_shard_contents_request__descriptor, &kv__get_shard_contents_response__descriptor },
-  { "GetStatus", &kv__get_status_request__descriptor, &kv__get_status_response__descriptor },
-  { "GetShardMap", &kv__get_shard_map_request__descriptor, &kv__get_shard_map_response__descriptor },
-  { "GetView", &kv__get_view_request__descriptor, &kv__view__descriptor },
-  { "Recover", &kv__recover_request__descriptor, &kv__recover_response__descriptor },
-  { "Authenticate", &kv__authenticate_request__descriptor, &kv__authenticate_response__descriptor },
-  { "ReplicateSet", &kv__set_request__descriptor, &kv__replicate_set_response__descriptor },
-  { "RaiseVersions", &kv__raise_versions_request__descriptor, &kv__raise_versions_response__descriptor },
   { "Increment", &kv__increment_request__descriptor, &kv__write_response__descriptor },
   { "Touch", &kv__touch_request__descriptor, &kv__write_response__descriptor },
   { "Transact", &kv__transact_request__descriptor, &kv__write_response__descriptor },
   { "Lock", &kv__lock_request__descriptor, &kv__write_response__descriptor },
   { "Scan", &kv__scan_request__descriptor, &kv__scan_response__descriptor },
   { "Watch", &kv__watch_request__descriptor, &kv__watch_response__descriptor },
-  { "ChangeSettings", &kv__change_settings_request__descriptor, &kv__settings__descriptor },
+  { "WatchStream", &kv__watch_request__descriptor, &kv__watch_response__descriptor },
+  { "GetShardMap", &kv__get_shard_map_request__descriptor, &kv__get_shard_map_response__descriptor },
+  { "GetView", &kv__get_view_request__descriptor, &kv__view__descriptor },
+  { "Authenticate", &kv__authenticate_request__descriptor, &kv__authenticate_response__descriptor },
+  { "ReplicateSet", &kv__set_request__descriptor, &kv__replicate_set_response__descriptor },
 };
 const unsigned kv__kv__method_indices_by_name[] = {
-  8,        /* Authenticate */
-  17,        /* ChangeSettings */
+  13,        /* Authenticate */
   2,        /* Delete */
   0,        /* Get */
   3,        /* GetShardContents */
-  5,        /* GetShardMap */
-  4,        /* GetStatus */
-  6,        /* GetView */
-  11,        /* Increment */
-  14,        /* Lock */
-  10,        /* RaiseVersions */
-  7,        /* Recover */
-  9,        /* ReplicateSet */
-  15,        /* Scan */
+  11,        /* GetShardMap */
+  12,        /* GetView */
+  4,        /* Increment */
+  7,        /* Lock */
+  14,        /* ReplicateSet */
+  8,        /* Scan */
   1,        /* Set */
-  12,        /* Touch */
-  13,        /* Transact */
-  16         /* Watch */
+  5,        /* Touch */
+  6,        /* Transact */
+  9,        /* Watch */
+  10         /* WatchStream */
 };
 const ProtobufCServiceDescriptor kv__kv__descriptor =
 {
@@ -8383,7 +4589,7 @@ const ProtobufCServiceDescriptor kv__kv__descriptor =
   "Kv",
   "Kv__Kv",
   "kv",
-  18,
+  15,
   kv__kv__method_descriptors,
   kv__kv__method_indices_by_name
 };
@@ -8419,69 +4625,13 @@ void kv__kv__get_shard_contents(ProtobufCService *service,
   assert(service->descriptor == &kv__kv__descriptor);
   service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__kv__get_status(ProtobufCService *service,
-                        const Kv__GetStatusRequest *input,
-                        Kv__GetStatusResponse_Closure closure,
-                        void *closure_data)
-{
-  assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__kv__get_shard_map(ProtobufCService *service,
-                           const Kv__GetShardMapRequest *input,
-                           Kv__GetShardMapResponse_Closure closure,
-                           void *closure_data)
-{
-  assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__kv__get_view(ProtobufCService *service,
-                      const Kv__GetViewRequest *input,
-                      Kv__View_Closure closure,
-                      void *closure_data)
-{
-  assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__kv__recover(ProtobufCService *service,
-                     const Kv__RecoverRequest *input,
-                     Kv__RecoverResponse_Closure closure,
-                     void *closure_data)
-{
-  assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__kv__authenticate(ProtobufCService *service,
-                          const Kv__AuthenticateRequest *input,
-                          Kv__AuthenticateResponse_Closure closure,
-                          void *closure_data)
-{
-  assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__kv__replicate_set(ProtobufCService *service,
-                           const Kv__SetRequest *input,
-                           Kv__ReplicateSetResponse_Closure closure,
-                           void *closure_data)
-{
-  assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__kv__raise_versions(ProtobufCService *service,
-                            const Kv__RaiseVersionsRequest *input,
-                            Kv__RaiseVersionsResponse_Closure closure,
-                            void *closure_data)
-{
-  assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
 void kv__kv__increment(ProtobufCService *service,
                        const Kv__IncrementRequest *input,
                        Kv__WriteResponse_Closure closure,
                        void *closure_data)
 {
   assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__kv__touch(ProtobufCService *service,
                    const Kv__TouchRequest *input,
@@ -8489,7 +4639,7 @@ void kv__kv__touch(ProtobufCService *service,
                    void *closure_data)
 {
   assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__kv__transact(ProtobufCService *service,
                       const Kv__TransactRequest *input,
@@ -8497,7 +4647,7 @@ void kv__kv__transact(ProtobufCService *service,
                       void *closure_data)
 {
   assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__kv__lock(ProtobufCService *service,
                   const Kv__LockRequest *input,
@@ -8505,7 +4655,7 @@ void kv__kv__lock(ProtobufCService *service,
                   void *closure_data)
 {
   assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__kv__scan(ProtobufCService *service,
                   const Kv__ScanRequest *input,
@@ -8513,7 +4663,7 @@ void kv__kv__scan(ProtobufCService *service,
                   void *closure_data)
 {
   assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__kv__watch(ProtobufCService *service,
                    const Kv__WatchRequest *input,
@@ -8521,113 +4671,52 @@ void kv__kv__watch(ProtobufCService *service,
                    void *closure_data)
 {
   assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__kv__change_settings(ProtobufCService *service,
-                             const Kv__ChangeSettingsRequest *input,
-                             Kv__Settings_Closure closure,
-                             void *closure_data)
+void kv__kv__watch_stream(ProtobufCService *service,
+                          const Kv__WatchRequest *input,
+                          Kv__WatchResponse_Closure closure,
+                          void *closure_data)
 {
   assert(service->descriptor == &kv__kv__descriptor);
-  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__get_shard_map(ProtobufCService *service,
+                           const Kv__GetShardMapRequest *input,
+                           Kv__GetShardMapResponse_Closure closure,
+                           void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__get_view(ProtobufCService *service,
+                      const Kv__GetViewRequest *input,
+                      Kv__View_Closure closure,
+                      void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__authenticate(ProtobufCService *service,
+                          const Kv__AuthenticateRequest *input,
+                          Kv__AuthenticateResponse_Closure closure,
+                          void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__replicate_set(ProtobufCService *service,
+                           const Kv__SetRequest *input,
+                           Kv__ReplicateSetResponse_Closure closure,
+                           void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__kv__init (Kv__Kv_Service *service,
                    Kv__Kv_ServiceDestroy destroy)
 {
   protobuf_c_service_generated_init (&service->base,
                                      &kv__kv__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}
-static const ProtobufCMethodDescriptor kv__peer__method_descriptors[7] =
-{
-  { "Introduce", &kv__introduce_request__descriptor, &kv__introduce_response__descriptor },
-  { "Heartbeat", &kv__heartbeat_request__descriptor, &kv__heartbeat_response__descriptor },
-  { "Store", &kv__store_request__descriptor, &kv__store_response__descriptor },
-  { "Gather", &kv__gather_request__descriptor, &kv__gather_response__descriptor },
-  { "PassOn", &kv__set_request__descriptor, &kv__set_response__descriptor },
-  { "GetPositions", &kv__get_positions_request__descriptor, &kv__get_positions_response__descriptor },
-  { "GetCommits", &kv__get_commits_request__descriptor, &kv__get_commits_response__descriptor },
-};
-const unsigned kv__peer__method_indices_by_name[] = {
-  3,        /* Gather */
-  6,        /* GetCommits */
-  5,        /* GetPositions */
-  1,        /* Heartbeat */
-  0,        /* Introduce */
-  4,        /* PassOn */
-  2         /* Store */
-};
-const ProtobufCServiceDescriptor kv__peer__descriptor =
-{
-  PROTOBUF_C__SERVICE_DESCRIPTOR_MAGIC,
-  "kv.Peer",
-  "Peer",
-  "Kv__Peer",
-  "kv",
-  7,
-  kv__peer__method_descriptors,
-  kv__peer__method_indices_by_name
-};
-void kv__peer__introduce(ProtobufCService *service,
-                         const Kv__IntroduceRequest *input,
-                         Kv__IntroduceResponse_Closure closure,
-                         void *closure_data)
-{
-  assert(service->descriptor == &kv__peer__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__peer__heartbeat(ProtobufCService *service,
-                         const Kv__HeartbeatRequest *input,
-                         Kv__HeartbeatResponse_Closure closure,
-                         void *closure_data)
-{
-  assert(service->descriptor == &kv__peer__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__peer__store(ProtobufCService *service,
-                     const Kv__StoreRequest *input,
-                     Kv__StoreResponse_Closure closure,
-                     void *closure_data)
-{
-  assert(service->descriptor == &kv__peer__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__peer__gather(ProtobufCService *service,
-                      const Kv__GatherRequest *input,
-                      Kv__GatherResponse_Closure closure,
-                      void *closure_data)
-{
-  assert(service->descriptor == &kv__peer__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__peer__pass_on(ProtobufCService *service,
-                       const Kv__SetRequest *input,
-                       Kv__SetResponse_Closure closure,
-                       void *closure_data)
-{
-  assert(service->descriptor == &kv__peer__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__peer__get_positions(ProtobufCService *service,
-                             const Kv__GetPositionsRequest *input,
-                             Kv__GetPositionsResponse_Closure closure,
-                             void *closure_data)
-{
-  assert(service->descriptor == &kv__peer__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__peer__get_commits(ProtobufCService *service,
-                           const Kv__GetCommitsRequest *input,
-                           Kv__GetCommitsResponse_Closure closure,
-                           void *closure_data)
-{
-  assert(service->descriptor == &kv__peer__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__peer__init (Kv__Peer_Service *service,
-                     Kv__Peer_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &kv__peer__descriptor,
                                      (ProtobufCServiceDestroy) destroy);
 }

@@ -2,14 +2,14 @@ internal import KVWire
 
 /// What a call's path names.
 enum Endpoint: Hashable {
-    /// A method of `kv.Kv`.
+    /// A method of `kv.Kv` or `kv.Admin`.
     case store(Method)
     case healthCheck
     case healthWatch
     case reflection
 
     /// The services by their full names.
-    static let services = ["kv.Kv", "grpc.health.v1.Health"]
+    static let services = ["kv.Kv", "kv.Admin", "grpc.health.v1.Health"]
 
     private static let byPath: [String: Endpoint] = {
         var paths: [String: Endpoint] = [
@@ -19,8 +19,8 @@ enum Endpoint: Hashable {
             "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": .reflection,
         ]
         // Servers call each other by their own protocol, and here each call shows its token itself.
-        for (method, name) in Method.all where name.hasPrefix("kv.Kv.") && method != .authenticate {
-            paths["/kv.Kv/" + name.dropFirst("kv.Kv.".count)] = .store(method)
+        for (method, name) in Method.all where !name.hasPrefix("kv.Peer.") && method != .authenticate {
+            paths["/kv." + name.split(separator: ".").dropFirst().joined(separator: "/")] = .store(method)
         }
         return paths
     }()

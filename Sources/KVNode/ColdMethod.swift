@@ -61,11 +61,18 @@ struct ColdMethod: Sendable {
             try handler.watch(frame, now: now)
             return nil
         },
-        "kv.Kv.RaiseVersions": unary { (handler, request: RaiseVersionsRequest, now) throws(RPCError) in
-            try handler.node.raiseVersions(request)
+        "kv.Admin.RaiseVersions": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+            let request = try RaiseVersionsRequest(decoding: frame.payload)
+            let isRouted = frame.isRouted && handler.node.isShard(request.shard)
+            let primary = isRouted ? handler.node.directory.view(of: request.shard)?.members.first?.node : nil
+            if try handler.relay(request, frame, to: primary ?? "", now: now) { return nil }
+            handler.frames.response(frame.requestID, try handler.node.raiseVersions(request), to: output)
+            return nil
         },
-        "kv.Kv.GetStatus": ColdMethod { (handler, frame, now, output) throws(RPCError) in
-            StatusAnswer(handler, frame.requestID, try GetStatusRequest(decoding: frame.payload))
+        "kv.Admin.GetStatus": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+            let request = try GetStatusRequest(decoding: frame.payload)
+            if try handler.relay(request, frame, to: request.node, now: now) { return nil }
+            return StatusAnswer(handler, frame.requestID, request)
         },
         "kv.Kv.GetShardMap": unary { (handler, request: GetShardMapRequest, now) throws(RPCError) in
             try handler.node.shardMap(request)
@@ -73,8 +80,16 @@ struct ColdMethod: Sendable {
         "kv.Kv.GetView": unary { (handler, request: GetViewRequest, now) throws(RPCError) in
             try handler.node.view(request)
         },
-        "kv.Kv.Recover": unary(.medium) { (handler, request: RecoverRequest, now) in handler.node.recover(request) },
-        "kv.Kv.ChangeSettings": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+        "kv.Admin.Recover": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
+            let request = try RecoverRequest(decoding: frame.payload)
+            guard !request.node.isEmpty || request.withoutDisks || request.acknowledgedView > 0 else {
+                throw RPCError(.invalidArgument, "say what is lost: set without, without_disks or acknowledged_view")
+            }
+            if try handler.relay(request, frame, to: request.recipient, now: now) { return nil }
+            handler.frames.response(frame.requestID, handler.node.recover(request), to: output)
+            return nil
+        },
+        "kv.Admin.ChangeSettings": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try ChangeSettingsRequest(decoding: frame.payload)
             let address = handler.address(of: frame)
             handler.node.environment.changeSettings(request.change) { result in

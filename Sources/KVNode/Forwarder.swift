@@ -55,6 +55,27 @@ final class Forwarder: Sendable {
         budget.forwarded.load(ordering: .relaxed) < budget.maxForwardedBytes * (added > Self.requestBytes ? 1 : 2)
     }
 
+    /// Sends a request to a certain node, once, and passes on its answer or the connection's error.
+    /// - Parameter bytes: the size that the answer will probably have.
+    func relay(
+        _ request: some RequestMessage,
+        to node: String,
+        timeoutMilliseconds: UInt64,
+        bytes: Int,
+        _ address: ReplyAddress
+    ) {
+        budget.forwarded.add(bytes, ordering: .relaxed)
+        // The caller must hear of the other node's silence before its own timeout, or it would blame this node.
+        let timeout = UInt32(clamping: max(1, timeoutMilliseconds * 3 / 4))
+        environment.send(request, to: node, timeoutMilliseconds: timeout) { [budget] result in
+            budget.forwarded.subtract(bytes, ordering: .relaxed)
+            switch result {
+            case .success(let response): address.send(response)
+            case .failure(let error): address.send(error)
+            }
+        }
+    }
+
     // MARK: Reads
 
     /// - Parameter request: one that its recipient does not forward again.

@@ -71,6 +71,8 @@ package enum FrameType: UInt8, Sendable {
 package enum FrameFlags {
     /// On a PING: this is the answer to one.
     package static let acknowledgement: UInt8 = 1
+    /// On a REQUEST: the node takes it to a replica of its shard, and retries it through a failover.
+    package static let routed: UInt8 = 2
 }
 
 /// The first bytes of a client, before any frame: seven letters and the protocol version.

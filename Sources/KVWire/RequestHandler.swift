@@ -42,6 +42,7 @@ public struct RequestFrame {
             payload: payload,
             connection: connection
         )
+        isRouted = header.flags & FrameFlags.routed != 0
     }
 
     /// Whether the request has a timeout of at most this value. A Store is never shed, because later Stores need it.

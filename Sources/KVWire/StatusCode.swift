@@ -50,6 +50,7 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     /// UNAVAILABLE: this node can't answer for the shard now; ask another one, or again after retry-after.
     case notReady = 2
     /// FAILED_PRECONDITION: the shard does not have the call, and does not take one with this number or this beginning.
+    /// For a request id the code is UNKNOWN, because the shard may have executed and forgotten it.
     case tooOld = 3
     /// UNKNOWN or UNAVAILABLE: a write that may or may not have happened.
     case indeterminate = 5
@@ -65,8 +66,12 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case overloaded = 11
     /// FAILED_PRECONDITION: the page token is from an earlier process of the server; begin again.
     case stalePage = 12
-    /// UNAVAILABLE: no process listens at the node's address. Made by clients; no server sends it.
+    /// UNAVAILABLE: no process listens at the node's address. A server only relays it.
     case refused = 13
-    /// UNAVAILABLE: the address leads to another node or cluster, or TLS fails. Made by clients; no server sends it.
+    /// UNAVAILABLE: the address leads to another node or cluster, or TLS fails. A server only relays it.
     case stranger = 14
+    /// FAILED_PRECONDITION: the time in the request id is ahead of the server's clock. Nothing was written.
+    case wrongClock = 15
+    /// INVALID_ARGUMENT: the shard remembers this id from a different request. Nothing was written.
+    case idReused = 16
 }

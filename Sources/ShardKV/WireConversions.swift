@@ -81,11 +81,13 @@ extension KeyOperation {
             return .set(set)
         case .delete: return .delete(DeleteRequest(key: key, condition: condition, withOldValue: returnsValue))
         case .increment(let amount, let limit, let ttl):
-            return .increment(IncrementRequest(key: key, amount: amount, ttlMilliseconds: ttl.onWire, limit: limit))
+            var increment = IncrementRequest(key: key, amount: amount, ttlMilliseconds: ttl.onWire, limit: limit)
+            increment.zeroAllowed = amount == 0
+            return .increment(increment)
         case .touch(let ttl):
-            return .touch(
-                TouchRequest(key: key, withValue: returnsValue, ttlMilliseconds: ttl.onWire, condition: condition)
-            )
+            var touch = TouchRequest(key: key, ttlMilliseconds: ttl.onWire, condition: condition)
+            (touch.withValue, touch.persist) = (returnsValue, ttl.onWire == 0)
+            return .touch(touch)
         }
     }
 }

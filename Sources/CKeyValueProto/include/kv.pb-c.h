@@ -37,50 +37,19 @@ typedef struct Kv__ScanResponse__Item Kv__ScanResponse__Item;
 typedef struct Kv__WatchRequest Kv__WatchRequest;
 typedef struct Kv__WatchResponse Kv__WatchResponse;
 typedef struct Kv__WatchResponse__Change Kv__WatchResponse__Change;
-typedef struct Kv__RaiseVersionsRequest Kv__RaiseVersionsRequest;
-typedef struct Kv__RaiseVersionsResponse Kv__RaiseVersionsResponse;
 typedef struct Kv__GetShardContentsRequest Kv__GetShardContentsRequest;
 typedef struct Kv__ShardCopy Kv__ShardCopy;
 typedef struct Kv__GetShardContentsResponse Kv__GetShardContentsResponse;
 typedef struct Kv__GetShardContentsResponse__GetShardValue Kv__GetShardContentsResponse__GetShardValue;
-typedef struct Kv__GetStatusRequest Kv__GetStatusRequest;
-typedef struct Kv__GetStatusResponse Kv__GetStatusResponse;
-typedef struct Kv__Settings Kv__Settings;
-typedef struct Kv__ChangeSettingsRequest Kv__ChangeSettingsRequest;
-typedef struct Kv__ProblemReport Kv__ProblemReport;
-typedef struct Kv__PeerStatus Kv__PeerStatus;
-typedef struct Kv__LoadSample Kv__LoadSample;
-typedef struct Kv__MemoryPart Kv__MemoryPart;
-typedef struct Kv__ConnectionUsage Kv__ConnectionUsage;
-typedef struct Kv__ShardStatus Kv__ShardStatus;
 typedef struct Kv__Hello Kv__Hello;
 typedef struct Kv__Error Kv__Error;
 typedef struct Kv__GetShardMapRequest Kv__GetShardMapRequest;
 typedef struct Kv__GetShardMapResponse Kv__GetShardMapResponse;
 typedef struct Kv__GetViewRequest Kv__GetViewRequest;
-typedef struct Kv__RecoverRequest Kv__RecoverRequest;
-typedef struct Kv__RecoverResponse Kv__RecoverResponse;
 typedef struct Kv__AuthenticateRequest Kv__AuthenticateRequest;
 typedef struct Kv__AuthenticateResponse Kv__AuthenticateResponse;
 typedef struct Kv__View Kv__View;
 typedef struct Kv__Member Kv__Member;
-typedef struct Kv__IntroduceRequest Kv__IntroduceRequest;
-typedef struct Kv__IntroduceResponse Kv__IntroduceResponse;
-typedef struct Kv__RegistryEntry Kv__RegistryEntry;
-typedef struct Kv__HeartbeatRequest Kv__HeartbeatRequest;
-typedef struct Kv__HeartbeatResponse Kv__HeartbeatResponse;
-typedef struct Kv__StoreRequest Kv__StoreRequest;
-typedef struct Kv__StoreResponse Kv__StoreResponse;
-typedef struct Kv__GatherRequest Kv__GatherRequest;
-typedef struct Kv__GatherResponse Kv__GatherResponse;
-typedef struct Kv__GetPositionsRequest Kv__GetPositionsRequest;
-typedef struct Kv__GetPositionsRequest__Shard Kv__GetPositionsRequest__Shard;
-typedef struct Kv__GetPositionsResponse Kv__GetPositionsResponse;
-typedef struct Kv__GetPositionsResponse__Position Kv__GetPositionsResponse__Position;
-typedef struct Kv__GetCommitsRequest Kv__GetCommitsRequest;
-typedef struct Kv__GetCommitsRequest__Wanted Kv__GetCommitsRequest__Wanted;
-typedef struct Kv__GetCommitsResponse Kv__GetCommitsResponse;
-typedef struct Kv__GetCommitsResponse__Commit Kv__GetCommitsResponse__Commit;
 
 
 /* --- enums --- */
@@ -116,26 +85,6 @@ typedef enum _Kv__Durability {
   KV__DURABILITY__MEMORY = 3
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__DURABILITY)
 } Kv__Durability;
-typedef enum _Kv__ShardState {
-  KV__SHARD_STATE__ABSENT = 0,
-  /*
-   * Copies the shard: written, not read yet.
-   */
-  KV__SHARD_STATE__JOINING = 1,
-  /*
-   * A member of the view: answers requests.
-   */
-  KV__SHARD_STATE__SERVING = 2,
-  /*
-   * A member that the map does not want any more: serves until the others have the shard.
-   */
-  KV__SHARD_STATE__LEAVING = 3,
-  /*
-   * The map wants it here, and it can't join yet.
-   */
-  KV__SHARD_STATE__WAITING = 4
-    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_STATE)
-} Kv__ShardState;
 
 /* --- messages --- */
 
@@ -190,14 +139,14 @@ struct  Kv__GetResponse
 
 
 /*
- * Names a write, so that it takes effect once however often it is sent. Every attempt has the same id.
+ * The compact form of request_id, for client libraries that route by shard. It also tells the shard which earlier calls
+ * it can forget. Every attempt has the same id. PROTOCOL.md has the rules.
  */
 struct  Kv__CallId
 {
   ProtobufCMessage base;
   /*
-   * A random number of the client, not 0. A caller that knows no shards draws a new one for each call, and leaves the
-   * next two fields 0.
+   * A random number, not 0, that the client draws for each shard.
    */
   uint64_t client;
   /*
@@ -283,7 +232,7 @@ struct  Kv__SetRequest
    */
   uint64_t view;
   /*
-   * Missing = each request is a new write.
+   * For client libraries that route by shard. Applications set request_id instead.
    */
   Kv__CallId *call;
   Kv__Durability durability;
@@ -303,10 +252,18 @@ struct  Kv__SetRequest
    * A key that has a value keeps its time to live. ttl_ms counts only for a key without one.
    */
   protobuf_c_boolean keep_ttl;
+  /*
+   * Makes the write safe to retry: draw a new id for each write, and send the same id with every attempt. It is a
+   * UUIDv7, or any 32 hexadecimal digits whose first 12 are the time in milliseconds since 1970 and whose others are
+   * random. A retry gets the first result, for about a minute. After that, or after a restart of all replicas, it is
+   * UNKNOWN and does not run. A different request with a remembered id is INVALID_ARGUMENT.
+   * Empty = each request is a new write, so never retry it.
+   */
+  char *request_id;
 };
 #define KV__SET_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__set_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__OF_SERVER, NULL, 0, 0, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__OF_SERVER, NULL, 0, 0, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -407,10 +364,11 @@ struct  Kv__DeleteRequest
   Kv__Durability durability;
   Kv__Condition *condition;
   protobuf_c_boolean with_old_value;
+  char *request_id;
 };
 #define KV__DELETE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__delete_request__descriptor) \
-    , {0,NULL}, 0, NULL, KV__DURABILITY__OF_SERVER, NULL, 0 }
+    , {0,NULL}, 0, NULL, KV__DURABILITY__OF_SERVER, NULL, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -444,7 +402,7 @@ struct  Kv__IncrementRequest
   ProtobufCMessage base;
   ProtobufCBinaryData key;
   /*
-   * Negative subtracts.
+   * Negative subtracts. 0 is INVALID_ARGUMENT without zero_allowed, so a forgotten amount cannot disable a quota.
    */
   int64_t amount;
   /*
@@ -457,6 +415,14 @@ struct  Kv__IncrementRequest
   uint64_t view;
   Kv__CallId *call;
   Kv__Durability durability;
+  /*
+   * As in SetRequest.
+   */
+  char *request_id;
+  /*
+   * The amount may be 0.
+   */
+  protobuf_c_boolean zero_allowed;
   Kv__IncrementRequest__BoundCase bound_case;
   union {
     /*
@@ -467,7 +433,7 @@ struct  Kv__IncrementRequest
 };
 #define KV__INCREMENT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__increment_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__OF_SERVER, KV__INCREMENT_REQUEST__BOUND__NOT_SET, {0} }
+    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__OF_SERVER, (char *)protobuf_c_empty_string, 0, KV__INCREMENT_REQUEST__BOUND__NOT_SET, {0} }
 
 
 /*
@@ -482,17 +448,25 @@ struct  Kv__TouchRequest
    */
   protobuf_c_boolean with_value;
   /*
-   * The fields below are those of SetRequest.
+   * Above 0, unless `persist` is set. So a forgotten field cannot make a lock or a session permanent.
    */
   int64_t ttl_ms;
+  /*
+   * The next five fields are those of SetRequest.
+   */
   uint64_t view;
   Kv__CallId *call;
   Kv__Durability durability;
   Kv__Condition *condition;
+  char *request_id;
+  /*
+   * The key never expires. ttl_ms must be 0.
+   */
+  protobuf_c_boolean persist;
 };
 #define KV__TOUCH_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__touch_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__OF_SERVER, NULL }
+    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__OF_SERVER, NULL, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Kv__TransactRequest__Check
@@ -517,7 +491,7 @@ typedef enum {
 } Kv__TransactRequest__Operation__RequestCase;
 
 /*
- * An operation sees what those before it wrote. It has no view, call or durability of its own. The result of a Get
+ * An operation sees what those before it wrote. It has no view, id or durability of its own. The result of a Get
  * has was_found, value, version and ttl_ms_remaining.
  */
 struct  Kv__TransactRequest__Operation
@@ -562,10 +536,11 @@ struct  Kv__TransactRequest
   uint64_t view;
   Kv__CallId *call;
   Kv__Durability durability;
+  char *request_id;
 };
 #define KV__TRANSACT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__transact_request__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0, NULL, KV__DURABILITY__OF_SERVER }
+    , 0,NULL, 0,NULL, 0,NULL, 0, NULL, KV__DURABILITY__OF_SERVER, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -600,10 +575,14 @@ struct  Kv__LockRequest
    * The least ticket gets the lock first. 0 = the primary gives one: its clock in microseconds since 1970.
    */
   uint64_t ticket;
+  /*
+   * As in SetRequest.
+   */
+  char *request_id;
 };
 #define KV__LOCK_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__lock_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__OF_SERVER, 0, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__OF_SERVER, 0, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -749,30 +728,6 @@ struct  Kv__WatchResponse
     , 0,NULL, {0,NULL}, 0, 0 }
 
 
-/*
- * Asks a shard's primary to give only versions above this one from now on, as a restore must. It answers notReady until
- * the shard has a view that does.
- */
-struct  Kv__RaiseVersionsRequest
-{
-  ProtobufCMessage base;
-  int32_t shard;
-  uint64_t above;
-};
-#define KV__RAISE_VERSIONS_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__raise_versions_request__descriptor) \
-    , 0, 0 }
-
-
-struct  Kv__RaiseVersionsResponse
-{
-  ProtobufCMessage base;
-};
-#define KV__RAISE_VERSIONS_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__raise_versions_response__descriptor) \
-     }
-
-
 struct  Kv__GetShardContentsRequest
 {
   ProtobufCMessage base;
@@ -877,300 +832,6 @@ struct  Kv__GetShardContentsResponse
 #define KV__GET_SHARD_CONTENTS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_shard_contents_response__descriptor) \
     , 0,NULL, {0,NULL}, 0, 0,NULL, {0,NULL}, 0 }
-
-
-struct  Kv__GetStatusRequest
-{
-  ProtobufCMessage base;
-  /*
-   * Ask for `load` too.
-   */
-  protobuf_c_boolean with_load;
-};
-#define KV__GET_STATUS_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_request__descriptor) \
-    , 0 }
-
-
-struct  Kv__GetStatusResponse
-{
-  ProtobufCMessage base;
-  char *node;
-  char *server_version;
-  uint64_t map_epoch;
-  int32_t num_shards;
-  uint64_t uptime_ms;
-  uint64_t memory_bytes;
-  /*
-   * 0 = unlimited.
-   */
-  uint64_t memory_limit_bytes;
-  size_t n_shards;
-  Kv__ShardStatus **shards;
-  /*
-   * Why the newest shard map was refused; empty = it is in force.
-   */
-  char *map_error;
-  /*
-   * The server is shutting down.
-   */
-  protobuf_c_boolean draining;
-  /*
-   * The cluster's identifier.
-   */
-  char *cluster;
-  /*
-   * Where the views are kept: a directory, or etcd's addresses.
-   */
-  char *registry;
-  Kv__ConnectionUsage *connections;
-  /*
-   * The problems that this node knows by itself. Problems of other nodes and of the network follow from `peers`.
-   */
-  size_t n_problems;
-  Kv__ProblemReport **problems;
-  size_t n_peers;
-  Kv__PeerStatus **peers;
-  /*
-   * The last five minutes, the oldest sample first.
-   */
-  size_t n_load;
-  Kv__LoadSample **load;
-  /*
-   * The cluster's settings, as this node knows them.
-   */
-  Kv__Settings *settings;
-  /*
-   * All that counts against --max-memory. memory_bytes is the sum of the records and the tombstones.
-   */
-  size_t n_memory_parts;
-  Kv__MemoryPart **memory_parts;
-  /*
-   * --max-memory; 0 = unlimited. memory_limit_bytes is the share that records may take.
-   */
-  uint64_t memory_budget_bytes;
-};
-#define KV__GET_STATUS_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0 }
-
-
-/*
- * What all nodes of a cluster share.
- */
-struct  Kv__Settings
-{
-  ProtobufCMessage base;
-  /*
-   * The level of writes that name none. Never OF_SERVER.
-   */
-  Kv__Durability durability;
-  /*
-   * The limits of new writes. Larger keys and values that are stored already stay usable.
-   */
-  uint32_t max_key_bytes;
-  uint32_t max_value_bytes;
-  /*
-   * Of two answers, the one with the greater revision is newer.
-   */
-  uint64_t revision;
-};
-#define KV__SETTINGS__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__settings__descriptor) \
-    , KV__DURABILITY__OF_SERVER, 0, 0, 0 }
-
-
-/*
- * Changes the cluster's settings; a field that is 0 keeps its setting. Any node answers, once the registry has the
- * change. The other nodes follow within moments. FAILED_PRECONDITION = a node of the cluster cannot meet the settings.
- */
-struct  Kv__ChangeSettingsRequest
-{
-  ProtobufCMessage base;
-  Kv__Durability durability;
-  uint32_t max_key_bytes;
-  uint32_t max_value_bytes;
-};
-#define KV__CHANGE_SETTINGS_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__change_settings_request__descriptor) \
-    , KV__DURABILITY__OF_SERVER, 0, 0 }
-
-
-/*
- * Something that an operator should know of. docs/operations.md lists the kinds.
- */
-struct  Kv__ProblemReport
-{
-  ProtobufCMessage base;
-  char *kind;
-  /*
-   * "critical", "warning" or "notice".
-   */
-  char *severity;
-  /*
-   * What the summary is about: "nodes", "shards", or "none" if it is a whole sentence.
-   */
-  char *subject;
-  size_t n_nodes;
-  char **nodes;
-  size_t n_shards;
-  int32_t *shards;
-  char *summary;
-  char *remedy;
-};
-#define KV__PROBLEM_REPORT__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__problem_report__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
-
-
-/*
- * What a node observes of another node. One node cannot tell whose fault a silence is.
- */
-struct  Kv__PeerStatus
-{
-  ProtobufCMessage base;
-  char *node;
-  /*
-   * It has answered the last heartbeat.
-   */
-  protobuf_c_boolean reached;
-  /*
-   * Its own heartbeats arrive.
-   */
-  protobuf_c_boolean heard;
-  /*
-   * It has answered no heartbeat for two leases, or has ended.
-   */
-  protobuf_c_boolean lost;
-  /*
-   * In the last seconds it has fallen silent several times, or many of its answers were slow.
-   */
-  protobuf_c_boolean unstable;
-  /*
-   * The registry knows that its process has ended, or its machine refuses connections to its port.
-   */
-  protobuf_c_boolean ended;
-  /*
-   * The link to it has been down for a lease: heartbeats or Stores get no answer. Shards keep only one of its ends.
-   */
-  protobuf_c_boolean down;
-};
-#define KV__PEER_STATUS__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__peer_status__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0 }
-
-
-/*
- * The requests of clients to a node in a span of some seconds.
- */
-struct  Kv__LoadSample
-{
-  ProtobufCMessage base;
-  /*
-   * How long ago the span ended.
-   */
-  uint32_t age_ms;
-  uint32_t duration_ms;
-  uint64_t requests;
-  /*
-   * The times of a sample of the requests; 0 = none was timed.
-   */
-  uint32_t median_microseconds;
-  uint32_t p99_microseconds;
-  uint64_t memory_bytes;
-};
-#define KV__LOAD_SAMPLE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__load_sample__descriptor) \
-    , 0, 0, 0, 0, 0, 0 }
-
-
-/*
- * What clients and other nodes hold of a server.
- */
-struct  Kv__MemoryPart
-{
-  ProtobufCMessage base;
-  /*
-   * records, tombstones, replication, calls, waiters, connections or log.
-   */
-  char *name;
-  uint64_t bytes;
-};
-#define KV__MEMORY_PART__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__memory_part__descriptor) \
-    , (char *)protobuf_c_empty_string, 0 }
-
-
-struct  Kv__ConnectionUsage
-{
-  ProtobufCMessage base;
-  uint32_t count;
-  uint32_t limit;
-  /*
-   * How many of `limit` are kept for other nodes and operators.
-   */
-  uint32_t reserved;
-  /*
-   * Of incomplete requests and unread answers; beyond the limit the connection that holds most ends.
-   */
-  uint64_t bytes;
-  uint64_t limit_bytes;
-  /*
-   * Since the server's start: connections that ended for the memory that they held, and clients that found no room.
-   */
-  uint64_t ended_for_memory;
-  uint64_t turned_away;
-};
-#define KV__CONNECTION_USAGE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__connection_usage__descriptor) \
-    , 0, 0, 0, 0, 0, 0, 0 }
-
-
-struct  Kv__ShardStatus
-{
-  ProtobufCMessage base;
-  int32_t shard;
-  Kv__ShardState state;
-  uint64_t keys;
-  uint64_t bytes;
-  /*
-   * Tombstones: the records of deleted and expired keys.
-   */
-  uint64_t tombstones;
-  /*
-   * JOINING: what was copied so far, and from which node.
-   */
-  uint64_t copied_keys;
-  uint64_t copied_bytes;
-  char *source;
-  /*
-   * WAITING: the nodes that it waits for.
-   */
-  size_t n_awaited;
-  char **awaited;
-  /*
-   * The number of the newest view that the node knows; 0 = none.
-   */
-  uint64_t epoch;
-  /*
-   * The members, the primary first.
-   */
-  size_t n_members;
-  Kv__Member **members;
-  /*
-   * How long it has been copying; 0 = it is not.
-   */
-  uint64_t copy_elapsed_ms;
-  /*
-   * A hash of the keys and versions of all values.
-   */
-  uint64_t digest;
-  size_t n_joining;
-  Kv__Member **joining;
-};
-#define KV__SHARD_STATUS__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__shard_status__descriptor) \
-    , 0, KV__SHARD_STATE__ABSENT, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL, 0, 0, 0,NULL }
 
 
 /*
@@ -1280,48 +941,6 @@ struct  Kv__GetViewRequest
 
 
 /*
- * An operator's word that a node will not come back with what it had of a shard, or that a reported loss is known.
- */
-struct  Kv__RecoverRequest
-{
-  ProtobufCMessage base;
-  int32_t shard;
-  /*
-   * The node that is lost. Empty = the disks without which the shard's members have started are lost.
-   */
-  char *without;
-  /*
-   * False = only tell what would happen.
-   */
-  protobuf_c_boolean confirmed;
-  /*
-   * If set, nothing is given up. The shard's primary stops reporting a loss that this view or an earlier one recorded.
-   */
-  uint64_t acknowledged_view;
-};
-#define KV__RECOVER_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__recover_request__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, 0, 0 }
-
-
-struct  Kv__RecoverResponse
-{
-  ProtobufCMessage base;
-  /*
-   * What happens, or would, in words.
-   */
-  char *message;
-  /*
-   * It changes something.
-   */
-  protobuf_c_boolean applies;
-};
-#define KV__RECOVER_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__recover_response__descriptor) \
-    , (char *)protobuf_c_empty_string, 0 }
-
-
-/*
  * The first request on a connection, of a client that has a token.
  */
 struct  Kv__AuthenticateRequest
@@ -1387,358 +1006,6 @@ struct  Kv__Member
 #define KV__MEMBER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__member__descriptor) \
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0 }
-
-
-/*
- * The proofs are HMAC-SHA-256 with the cluster's secret, over the words "client" or "server", both challenges, the
- * cluster, the node and the process of the caller.
- */
-struct  Kv__IntroduceRequest
-{
-  ProtobufCMessage base;
-  char *cluster;
-  char *node;
-  uint64_t process;
-  ProtobufCBinaryData challenge;
-  ProtobufCBinaryData proof;
-};
-#define KV__INTRODUCE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__introduce_request__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, {0,NULL}, {0,NULL} }
-
-
-struct  Kv__IntroduceResponse
-{
-  ProtobufCMessage base;
-  ProtobufCBinaryData proof;
-};
-#define KV__INTRODUCE_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__introduce_response__descriptor) \
-    , {0,NULL} }
-
-
-/*
- * An entry of the registry, as a node knows it.
- */
-struct  Kv__RegistryEntry
-{
-  ProtobufCMessage base;
-  char *key;
-  ProtobufCBinaryData value;
-  uint64_t revision;
-};
-#define KV__REGISTRY_ENTRY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__registry_entry__descriptor) \
-    , (char *)protobuf_c_empty_string, {0,NULL}, 0 }
-
-
-/*
- * Asks for a grant: leave to answer reads for the time of a lease, counted from when this was sent.
- */
-struct  Kv__HeartbeatRequest
-{
-  ProtobufCMessage base;
-  char *node;
-  uint64_t process;
-  uint64_t incarnation;
-  /*
-   * The recipient's process and the last of its changes that the sender has taken in.
-   */
-  uint64_t known_process;
-  uint64_t known_change;
-  /*
-   * The sender's wall clock.
-   */
-  uint64_t wall_ms;
-  /*
-   * Makes the request larger than a packet, to find a link that loses only large ones. The answer has as much.
-   */
-  ProtobufCBinaryData padding;
-};
-#define KV__HEARTBEAT_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_request__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, {0,NULL} }
-
-
-struct  Kv__HeartbeatResponse
-{
-  ProtobufCMessage base;
-  uint64_t process;
-  uint64_t incarnation;
-  protobuf_c_boolean granted;
-  /*
-   * The views that the sender of the request may lack, and the number of the last change among them.
-   */
-  size_t n_views;
-  Kv__RegistryEntry **views;
-  uint64_t change;
-  uint64_t wall_ms;
-  /*
-   * The node has memory for more.
-   */
-  protobuf_c_boolean has_room;
-  /*
-   * For how long its disk has not had all that its memory has.
-   */
-  uint64_t unflushed_ms;
-  /*
-   * The process is about to end, and takes no shards over.
-   */
-  protobuf_c_boolean leaving;
-  /*
-   * This node's row of the link matrix: the nodes that do not answer it, and those that have lately answered late.
-   */
-  size_t n_down;
-  char **down;
-  size_t n_late;
-  char **late;
-  /*
-   * The nodes that answer it much more slowly than the others do.
-   */
-  size_t n_slow;
-  char **slow;
-  ProtobufCBinaryData padding;
-  /*
-   * How long its disk has lately taken to flush durable writes.
-   */
-  uint32_t flush_ms;
-  /*
-   * Its disk takes no records.
-   */
-  protobuf_c_boolean disk_fails;
-  /*
-   * It copies a shard, and gets on with that.
-   */
-  protobuf_c_boolean copying;
-  /*
-   * How full its share of memory for records is; 0 if it has no limit.
-   */
-  uint32_t memory_percent;
-  /*
-   * Its call tables are short of memory, so primaries should forget calls early.
-   */
-  protobuf_c_boolean calls_crowded;
-};
-#define KV__HEARTBEAT_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_response__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0 }
-
-
-/*
- * A primary sends the streams of its shards to another replica. docs/replication.md has the format of the bytes.
- */
-struct  Kv__StoreRequest
-{
-  ProtobufCMessage base;
-  /*
-   * For each shard: its view, its commit, and its next entries.
-   */
-  ProtobufCBinaryData runs;
-  /*
-   * The sender's monotonic clock, which the entries' deadlines refer to.
-   */
-  uint64_t now_ms;
-  /*
-   * Answer only when all entries of these shards are on the disk.
-   */
-  protobuf_c_boolean flush;
-  /*
-   * The views that the recipient may not know yet.
-   */
-  size_t n_views;
-  Kv__RegistryEntry **views;
-};
-#define KV__STORE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__store_request__descriptor) \
-    , {0,NULL}, 0, 0, 0,NULL }
-
-
-struct  Kv__StoreResponse
-{
-  ProtobufCMessage base;
-  /*
-   * For each run: the recipient's view, and how far it has applied and flushed the stream.
-   */
-  ProtobufCBinaryData positions;
-};
-#define KV__STORE_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__store_response__descriptor) \
-    , {0,NULL} }
-
-
-/*
- * A new primary asks another replica for the entries that it lacks.
- */
-struct  Kv__GatherRequest
-{
-  ProtobufCMessage base;
-  int32_t shard;
-  /*
-   * The recipient must have exactly this view.
-   */
-  uint64_t view;
-  /*
-   * The newest version that the sender has.
-   */
-  uint64_t after;
-  /*
-   * The view, which the recipient may not know yet.
-   */
-  size_t n_views;
-  Kv__RegistryEntry **views;
-};
-#define KV__GATHER_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__gather_request__descriptor) \
-    , 0, 0, 0, 0,NULL }
-
-
-struct  Kv__GatherResponse
-{
-  ProtobufCMessage base;
-  /*
-   * Empty = the recipient has no newer entry.
-   */
-  ProtobufCBinaryData entries;
-  /*
-   * As in StoreRequest.
-   */
-  uint64_t now_ms;
-};
-#define KV__GATHER_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__gather_response__descriptor) \
-    , {0,NULL}, 0 }
-
-
-struct  Kv__GetPositionsRequest__Shard
-{
-  ProtobufCMessage base;
-  int32_t shard;
-  /*
-   * The recipient must have exactly this view.
-   */
-  uint64_t view;
-  /*
-   * The view, which the recipient may not know yet.
-   */
-  Kv__RegistryEntry *entry;
-};
-#define KV__GET_POSITIONS_REQUEST__SHARD__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__get_positions_request__shard__descriptor) \
-    , 0, 0, NULL }
-
-
-/*
- * A node that recovers shards asks another one how far its copies reach.
- */
-struct  Kv__GetPositionsRequest
-{
-  ProtobufCMessage base;
-  size_t n_shards;
-  Kv__GetPositionsRequest__Shard **shards;
-};
-#define KV__GET_POSITIONS_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__get_positions_request__descriptor) \
-    , 0,NULL }
-
-
-struct  Kv__GetPositionsResponse__Position
-{
-  ProtobufCMessage base;
-  int32_t shard;
-  /*
-   * Of the copy's last entry; 0 = there is no copy, or it is damaged.
-   */
-  uint64_t version;
-  /*
-   * The copy was catching up or is damaged, so it is not exactly the shard after that entry.
-   */
-  protobuf_c_boolean mixed;
-  /*
-   * Of its newest record or entry.
-   */
-  uint64_t newest_version;
-  /*
-   * It comes with replicated Sets that its entries lack.
-   */
-  protobuf_c_boolean has_witnessed_sets;
-};
-#define KV__GET_POSITIONS_RESPONSE__POSITION__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__get_positions_response__position__descriptor) \
-    , 0, 0, 0, 0, 0 }
-
-
-struct  Kv__GetPositionsResponse
-{
-  ProtobufCMessage base;
-  /*
-   * Of the process that answers.
-   */
-  uint64_t incarnation;
-  /*
-   * The node has all that its processes had from this incarnation on.
-   */
-  uint64_t intact_since;
-  /*
-   * Shards for which it cannot answer yet are left out.
-   */
-  size_t n_positions;
-  Kv__GetPositionsResponse__Position **positions;
-};
-#define KV__GET_POSITIONS_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__get_positions_response__descriptor) \
-    , 0, 0, 0,NULL }
-
-
-struct  Kv__GetCommitsRequest__Wanted
-{
-  ProtobufCMessage base;
-  int32_t shard;
-  uint64_t version;
-};
-#define KV__GET_COMMITS_REQUEST__WANTED__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__get_commits_request__wanted__descriptor) \
-    , 0, 0 }
-
-
-/*
- * A replica holds reads or watches until these versions are committed. The primary answers at once with the commits
- * that it has, and sends the others in a Store as soon as it has them.
- */
-struct  Kv__GetCommitsRequest
-{
-  ProtobufCMessage base;
-  size_t n_shards;
-  Kv__GetCommitsRequest__Wanted **shards;
-};
-#define KV__GET_COMMITS_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__get_commits_request__descriptor) \
-    , 0,NULL }
-
-
-struct  Kv__GetCommitsResponse__Commit
-{
-  ProtobufCMessage base;
-  int32_t shard;
-  uint64_t view;
-  uint64_t version;
-};
-#define KV__GET_COMMITS_RESPONSE__COMMIT__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__get_commits_response__commit__descriptor) \
-    , 0, 0, 0 }
-
-
-struct  Kv__GetCommitsResponse
-{
-  ProtobufCMessage base;
-  /*
-   * Shards of which the node is not the primary are left out.
-   */
-  size_t n_commits;
-  Kv__GetCommitsResponse__Commit **commits;
-};
-#define KV__GET_COMMITS_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__get_commits_response__descriptor) \
-    , 0,NULL }
 
 
 /* Kv__GetRequest methods */
@@ -2095,44 +1362,6 @@ Kv__WatchResponse *
 void   kv__watch_response__free_unpacked
                      (Kv__WatchResponse *message,
                       ProtobufCAllocator *allocator);
-/* Kv__RaiseVersionsRequest methods */
-void   kv__raise_versions_request__init
-                     (Kv__RaiseVersionsRequest         *message);
-size_t kv__raise_versions_request__get_packed_size
-                     (const Kv__RaiseVersionsRequest   *message);
-size_t kv__raise_versions_request__pack
-                     (const Kv__RaiseVersionsRequest   *message,
-                      uint8_t             *out);
-size_t kv__raise_versions_request__pack_to_buffer
-                     (const Kv__RaiseVersionsRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__RaiseVersionsRequest *
-       kv__raise_versions_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__raise_versions_request__free_unpacked
-                     (Kv__RaiseVersionsRequest *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__RaiseVersionsResponse methods */
-void   kv__raise_versions_response__init
-                     (Kv__RaiseVersionsResponse         *message);
-size_t kv__raise_versions_response__get_packed_size
-                     (const Kv__RaiseVersionsResponse   *message);
-size_t kv__raise_versions_response__pack
-                     (const Kv__RaiseVersionsResponse   *message,
-                      uint8_t             *out);
-size_t kv__raise_versions_response__pack_to_buffer
-                     (const Kv__RaiseVersionsResponse   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__RaiseVersionsResponse *
-       kv__raise_versions_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__raise_versions_response__free_unpacked
-                     (Kv__RaiseVersionsResponse *message,
-                      ProtobufCAllocator *allocator);
 /* Kv__GetShardContentsRequest methods */
 void   kv__get_shard_contents_request__init
                      (Kv__GetShardContentsRequest         *message);
@@ -2192,196 +1421,6 @@ Kv__GetShardContentsResponse *
                       const uint8_t       *data);
 void   kv__get_shard_contents_response__free_unpacked
                      (Kv__GetShardContentsResponse *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__GetStatusRequest methods */
-void   kv__get_status_request__init
-                     (Kv__GetStatusRequest         *message);
-size_t kv__get_status_request__get_packed_size
-                     (const Kv__GetStatusRequest   *message);
-size_t kv__get_status_request__pack
-                     (const Kv__GetStatusRequest   *message,
-                      uint8_t             *out);
-size_t kv__get_status_request__pack_to_buffer
-                     (const Kv__GetStatusRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__GetStatusRequest *
-       kv__get_status_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__get_status_request__free_unpacked
-                     (Kv__GetStatusRequest *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__GetStatusResponse methods */
-void   kv__get_status_response__init
-                     (Kv__GetStatusResponse         *message);
-size_t kv__get_status_response__get_packed_size
-                     (const Kv__GetStatusResponse   *message);
-size_t kv__get_status_response__pack
-                     (const Kv__GetStatusResponse   *message,
-                      uint8_t             *out);
-size_t kv__get_status_response__pack_to_buffer
-                     (const Kv__GetStatusResponse   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__GetStatusResponse *
-       kv__get_status_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__get_status_response__free_unpacked
-                     (Kv__GetStatusResponse *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__Settings methods */
-void   kv__settings__init
-                     (Kv__Settings         *message);
-size_t kv__settings__get_packed_size
-                     (const Kv__Settings   *message);
-size_t kv__settings__pack
-                     (const Kv__Settings   *message,
-                      uint8_t             *out);
-size_t kv__settings__pack_to_buffer
-                     (const Kv__Settings   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__Settings *
-       kv__settings__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__settings__free_unpacked
-                     (Kv__Settings *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__ChangeSettingsRequest methods */
-void   kv__change_settings_request__init
-                     (Kv__ChangeSettingsRequest         *message);
-size_t kv__change_settings_request__get_packed_size
-                     (const Kv__ChangeSettingsRequest   *message);
-size_t kv__change_settings_request__pack
-                     (const Kv__ChangeSettingsRequest   *message,
-                      uint8_t             *out);
-size_t kv__change_settings_request__pack_to_buffer
-                     (const Kv__ChangeSettingsRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__ChangeSettingsRequest *
-       kv__change_settings_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__change_settings_request__free_unpacked
-                     (Kv__ChangeSettingsRequest *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__ProblemReport methods */
-void   kv__problem_report__init
-                     (Kv__ProblemReport         *message);
-size_t kv__problem_report__get_packed_size
-                     (const Kv__ProblemReport   *message);
-size_t kv__problem_report__pack
-                     (const Kv__ProblemReport   *message,
-                      uint8_t             *out);
-size_t kv__problem_report__pack_to_buffer
-                     (const Kv__ProblemReport   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__ProblemReport *
-       kv__problem_report__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__problem_report__free_unpacked
-                     (Kv__ProblemReport *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__PeerStatus methods */
-void   kv__peer_status__init
-                     (Kv__PeerStatus         *message);
-size_t kv__peer_status__get_packed_size
-                     (const Kv__PeerStatus   *message);
-size_t kv__peer_status__pack
-                     (const Kv__PeerStatus   *message,
-                      uint8_t             *out);
-size_t kv__peer_status__pack_to_buffer
-                     (const Kv__PeerStatus   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__PeerStatus *
-       kv__peer_status__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__peer_status__free_unpacked
-                     (Kv__PeerStatus *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__LoadSample methods */
-void   kv__load_sample__init
-                     (Kv__LoadSample         *message);
-size_t kv__load_sample__get_packed_size
-                     (const Kv__LoadSample   *message);
-size_t kv__load_sample__pack
-                     (const Kv__LoadSample   *message,
-                      uint8_t             *out);
-size_t kv__load_sample__pack_to_buffer
-                     (const Kv__LoadSample   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__LoadSample *
-       kv__load_sample__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__load_sample__free_unpacked
-                     (Kv__LoadSample *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__MemoryPart methods */
-void   kv__memory_part__init
-                     (Kv__MemoryPart         *message);
-size_t kv__memory_part__get_packed_size
-                     (const Kv__MemoryPart   *message);
-size_t kv__memory_part__pack
-                     (const Kv__MemoryPart   *message,
-                      uint8_t             *out);
-size_t kv__memory_part__pack_to_buffer
-                     (const Kv__MemoryPart   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__MemoryPart *
-       kv__memory_part__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__memory_part__free_unpacked
-                     (Kv__MemoryPart *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__ConnectionUsage methods */
-void   kv__connection_usage__init
-                     (Kv__ConnectionUsage         *message);
-size_t kv__connection_usage__get_packed_size
-                     (const Kv__ConnectionUsage   *message);
-size_t kv__connection_usage__pack
-                     (const Kv__ConnectionUsage   *message,
-                      uint8_t             *out);
-size_t kv__connection_usage__pack_to_buffer
-                     (const Kv__ConnectionUsage   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__ConnectionUsage *
-       kv__connection_usage__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__connection_usage__free_unpacked
-                     (Kv__ConnectionUsage *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__ShardStatus methods */
-void   kv__shard_status__init
-                     (Kv__ShardStatus         *message);
-size_t kv__shard_status__get_packed_size
-                     (const Kv__ShardStatus   *message);
-size_t kv__shard_status__pack
-                     (const Kv__ShardStatus   *message,
-                      uint8_t             *out);
-size_t kv__shard_status__pack_to_buffer
-                     (const Kv__ShardStatus   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__ShardStatus *
-       kv__shard_status__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__shard_status__free_unpacked
-                     (Kv__ShardStatus *message,
                       ProtobufCAllocator *allocator);
 /* Kv__Hello methods */
 void   kv__hello__init
@@ -2478,44 +1517,6 @@ Kv__GetViewRequest *
 void   kv__get_view_request__free_unpacked
                      (Kv__GetViewRequest *message,
                       ProtobufCAllocator *allocator);
-/* Kv__RecoverRequest methods */
-void   kv__recover_request__init
-                     (Kv__RecoverRequest         *message);
-size_t kv__recover_request__get_packed_size
-                     (const Kv__RecoverRequest   *message);
-size_t kv__recover_request__pack
-                     (const Kv__RecoverRequest   *message,
-                      uint8_t             *out);
-size_t kv__recover_request__pack_to_buffer
-                     (const Kv__RecoverRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__RecoverRequest *
-       kv__recover_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__recover_request__free_unpacked
-                     (Kv__RecoverRequest *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__RecoverResponse methods */
-void   kv__recover_response__init
-                     (Kv__RecoverResponse         *message);
-size_t kv__recover_response__get_packed_size
-                     (const Kv__RecoverResponse   *message);
-size_t kv__recover_response__pack
-                     (const Kv__RecoverResponse   *message,
-                      uint8_t             *out);
-size_t kv__recover_response__pack_to_buffer
-                     (const Kv__RecoverResponse   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__RecoverResponse *
-       kv__recover_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__recover_response__free_unpacked
-                     (Kv__RecoverResponse *message,
-                      ProtobufCAllocator *allocator);
 /* Kv__AuthenticateRequest methods */
 void   kv__authenticate_request__init
                      (Kv__AuthenticateRequest         *message);
@@ -2592,265 +1593,6 @@ Kv__Member *
 void   kv__member__free_unpacked
                      (Kv__Member *message,
                       ProtobufCAllocator *allocator);
-/* Kv__IntroduceRequest methods */
-void   kv__introduce_request__init
-                     (Kv__IntroduceRequest         *message);
-size_t kv__introduce_request__get_packed_size
-                     (const Kv__IntroduceRequest   *message);
-size_t kv__introduce_request__pack
-                     (const Kv__IntroduceRequest   *message,
-                      uint8_t             *out);
-size_t kv__introduce_request__pack_to_buffer
-                     (const Kv__IntroduceRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__IntroduceRequest *
-       kv__introduce_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__introduce_request__free_unpacked
-                     (Kv__IntroduceRequest *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__IntroduceResponse methods */
-void   kv__introduce_response__init
-                     (Kv__IntroduceResponse         *message);
-size_t kv__introduce_response__get_packed_size
-                     (const Kv__IntroduceResponse   *message);
-size_t kv__introduce_response__pack
-                     (const Kv__IntroduceResponse   *message,
-                      uint8_t             *out);
-size_t kv__introduce_response__pack_to_buffer
-                     (const Kv__IntroduceResponse   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__IntroduceResponse *
-       kv__introduce_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__introduce_response__free_unpacked
-                     (Kv__IntroduceResponse *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__RegistryEntry methods */
-void   kv__registry_entry__init
-                     (Kv__RegistryEntry         *message);
-size_t kv__registry_entry__get_packed_size
-                     (const Kv__RegistryEntry   *message);
-size_t kv__registry_entry__pack
-                     (const Kv__RegistryEntry   *message,
-                      uint8_t             *out);
-size_t kv__registry_entry__pack_to_buffer
-                     (const Kv__RegistryEntry   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__RegistryEntry *
-       kv__registry_entry__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__registry_entry__free_unpacked
-                     (Kv__RegistryEntry *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__HeartbeatRequest methods */
-void   kv__heartbeat_request__init
-                     (Kv__HeartbeatRequest         *message);
-size_t kv__heartbeat_request__get_packed_size
-                     (const Kv__HeartbeatRequest   *message);
-size_t kv__heartbeat_request__pack
-                     (const Kv__HeartbeatRequest   *message,
-                      uint8_t             *out);
-size_t kv__heartbeat_request__pack_to_buffer
-                     (const Kv__HeartbeatRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__HeartbeatRequest *
-       kv__heartbeat_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__heartbeat_request__free_unpacked
-                     (Kv__HeartbeatRequest *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__HeartbeatResponse methods */
-void   kv__heartbeat_response__init
-                     (Kv__HeartbeatResponse         *message);
-size_t kv__heartbeat_response__get_packed_size
-                     (const Kv__HeartbeatResponse   *message);
-size_t kv__heartbeat_response__pack
-                     (const Kv__HeartbeatResponse   *message,
-                      uint8_t             *out);
-size_t kv__heartbeat_response__pack_to_buffer
-                     (const Kv__HeartbeatResponse   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__HeartbeatResponse *
-       kv__heartbeat_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__heartbeat_response__free_unpacked
-                     (Kv__HeartbeatResponse *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__StoreRequest methods */
-void   kv__store_request__init
-                     (Kv__StoreRequest         *message);
-size_t kv__store_request__get_packed_size
-                     (const Kv__StoreRequest   *message);
-size_t kv__store_request__pack
-                     (const Kv__StoreRequest   *message,
-                      uint8_t             *out);
-size_t kv__store_request__pack_to_buffer
-                     (const Kv__StoreRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__StoreRequest *
-       kv__store_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__store_request__free_unpacked
-                     (Kv__StoreRequest *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__StoreResponse methods */
-void   kv__store_response__init
-                     (Kv__StoreResponse         *message);
-size_t kv__store_response__get_packed_size
-                     (const Kv__StoreResponse   *message);
-size_t kv__store_response__pack
-                     (const Kv__StoreResponse   *message,
-                      uint8_t             *out);
-size_t kv__store_response__pack_to_buffer
-                     (const Kv__StoreResponse   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__StoreResponse *
-       kv__store_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__store_response__free_unpacked
-                     (Kv__StoreResponse *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__GatherRequest methods */
-void   kv__gather_request__init
-                     (Kv__GatherRequest         *message);
-size_t kv__gather_request__get_packed_size
-                     (const Kv__GatherRequest   *message);
-size_t kv__gather_request__pack
-                     (const Kv__GatherRequest   *message,
-                      uint8_t             *out);
-size_t kv__gather_request__pack_to_buffer
-                     (const Kv__GatherRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__GatherRequest *
-       kv__gather_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__gather_request__free_unpacked
-                     (Kv__GatherRequest *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__GatherResponse methods */
-void   kv__gather_response__init
-                     (Kv__GatherResponse         *message);
-size_t kv__gather_response__get_packed_size
-                     (const Kv__GatherResponse   *message);
-size_t kv__gather_response__pack
-                     (const Kv__GatherResponse   *message,
-                      uint8_t             *out);
-size_t kv__gather_response__pack_to_buffer
-                     (const Kv__GatherResponse   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__GatherResponse *
-       kv__gather_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__gather_response__free_unpacked
-                     (Kv__GatherResponse *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__GetPositionsRequest__Shard methods */
-void   kv__get_positions_request__shard__init
-                     (Kv__GetPositionsRequest__Shard         *message);
-/* Kv__GetPositionsRequest methods */
-void   kv__get_positions_request__init
-                     (Kv__GetPositionsRequest         *message);
-size_t kv__get_positions_request__get_packed_size
-                     (const Kv__GetPositionsRequest   *message);
-size_t kv__get_positions_request__pack
-                     (const Kv__GetPositionsRequest   *message,
-                      uint8_t             *out);
-size_t kv__get_positions_request__pack_to_buffer
-                     (const Kv__GetPositionsRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__GetPositionsRequest *
-       kv__get_positions_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__get_positions_request__free_unpacked
-                     (Kv__GetPositionsRequest *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__GetPositionsResponse__Position methods */
-void   kv__get_positions_response__position__init
-                     (Kv__GetPositionsResponse__Position         *message);
-/* Kv__GetPositionsResponse methods */
-void   kv__get_positions_response__init
-                     (Kv__GetPositionsResponse         *message);
-size_t kv__get_positions_response__get_packed_size
-                     (const Kv__GetPositionsResponse   *message);
-size_t kv__get_positions_response__pack
-                     (const Kv__GetPositionsResponse   *message,
-                      uint8_t             *out);
-size_t kv__get_positions_response__pack_to_buffer
-                     (const Kv__GetPositionsResponse   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__GetPositionsResponse *
-       kv__get_positions_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__get_positions_response__free_unpacked
-                     (Kv__GetPositionsResponse *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__GetCommitsRequest__Wanted methods */
-void   kv__get_commits_request__wanted__init
-                     (Kv__GetCommitsRequest__Wanted         *message);
-/* Kv__GetCommitsRequest methods */
-void   kv__get_commits_request__init
-                     (Kv__GetCommitsRequest         *message);
-size_t kv__get_commits_request__get_packed_size
-                     (const Kv__GetCommitsRequest   *message);
-size_t kv__get_commits_request__pack
-                     (const Kv__GetCommitsRequest   *message,
-                      uint8_t             *out);
-size_t kv__get_commits_request__pack_to_buffer
-                     (const Kv__GetCommitsRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__GetCommitsRequest *
-       kv__get_commits_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__get_commits_request__free_unpacked
-                     (Kv__GetCommitsRequest *message,
-                      ProtobufCAllocator *allocator);
-/* Kv__GetCommitsResponse__Commit methods */
-void   kv__get_commits_response__commit__init
-                     (Kv__GetCommitsResponse__Commit         *message);
-/* Kv__GetCommitsResponse methods */
-void   kv__get_commits_response__init
-                     (Kv__GetCommitsResponse         *message);
-size_t kv__get_commits_response__get_packed_size
-                     (const Kv__GetCommitsResponse   *message);
-size_t kv__get_commits_response__pack
-                     (const Kv__GetCommitsResponse   *message,
-                      uint8_t             *out);
-size_t kv__get_commits_response__pack_to_buffer
-                     (const Kv__GetCommitsResponse   *message,
-                      ProtobufCBuffer     *buffer);
-Kv__GetCommitsResponse *
-       kv__get_commits_response__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   kv__get_commits_response__free_unpacked
-                     (Kv__GetCommitsResponse *message,
-                      ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
 typedef void (*Kv__GetRequest_Closure)
@@ -2919,12 +1661,6 @@ typedef void (*Kv__WatchResponse__Change_Closure)
 typedef void (*Kv__WatchResponse_Closure)
                  (const Kv__WatchResponse *message,
                   void *closure_data);
-typedef void (*Kv__RaiseVersionsRequest_Closure)
-                 (const Kv__RaiseVersionsRequest *message,
-                  void *closure_data);
-typedef void (*Kv__RaiseVersionsResponse_Closure)
-                 (const Kv__RaiseVersionsResponse *message,
-                  void *closure_data);
 typedef void (*Kv__GetShardContentsRequest_Closure)
                  (const Kv__GetShardContentsRequest *message,
                   void *closure_data);
@@ -2936,36 +1672,6 @@ typedef void (*Kv__GetShardContentsResponse__GetShardValue_Closure)
                   void *closure_data);
 typedef void (*Kv__GetShardContentsResponse_Closure)
                  (const Kv__GetShardContentsResponse *message,
-                  void *closure_data);
-typedef void (*Kv__GetStatusRequest_Closure)
-                 (const Kv__GetStatusRequest *message,
-                  void *closure_data);
-typedef void (*Kv__GetStatusResponse_Closure)
-                 (const Kv__GetStatusResponse *message,
-                  void *closure_data);
-typedef void (*Kv__Settings_Closure)
-                 (const Kv__Settings *message,
-                  void *closure_data);
-typedef void (*Kv__ChangeSettingsRequest_Closure)
-                 (const Kv__ChangeSettingsRequest *message,
-                  void *closure_data);
-typedef void (*Kv__ProblemReport_Closure)
-                 (const Kv__ProblemReport *message,
-                  void *closure_data);
-typedef void (*Kv__PeerStatus_Closure)
-                 (const Kv__PeerStatus *message,
-                  void *closure_data);
-typedef void (*Kv__LoadSample_Closure)
-                 (const Kv__LoadSample *message,
-                  void *closure_data);
-typedef void (*Kv__MemoryPart_Closure)
-                 (const Kv__MemoryPart *message,
-                  void *closure_data);
-typedef void (*Kv__ConnectionUsage_Closure)
-                 (const Kv__ConnectionUsage *message,
-                  void *closure_data);
-typedef void (*Kv__ShardStatus_Closure)
-                 (const Kv__ShardStatus *message,
                   void *closure_data);
 typedef void (*Kv__Hello_Closure)
                  (const Kv__Hello *message,
@@ -2982,12 +1688,6 @@ typedef void (*Kv__GetShardMapResponse_Closure)
 typedef void (*Kv__GetViewRequest_Closure)
                  (const Kv__GetViewRequest *message,
                   void *closure_data);
-typedef void (*Kv__RecoverRequest_Closure)
-                 (const Kv__RecoverRequest *message,
-                  void *closure_data);
-typedef void (*Kv__RecoverResponse_Closure)
-                 (const Kv__RecoverResponse *message,
-                  void *closure_data);
 typedef void (*Kv__AuthenticateRequest_Closure)
                  (const Kv__AuthenticateRequest *message,
                   void *closure_data);
@@ -2999,57 +1699,6 @@ typedef void (*Kv__View_Closure)
                   void *closure_data);
 typedef void (*Kv__Member_Closure)
                  (const Kv__Member *message,
-                  void *closure_data);
-typedef void (*Kv__IntroduceRequest_Closure)
-                 (const Kv__IntroduceRequest *message,
-                  void *closure_data);
-typedef void (*Kv__IntroduceResponse_Closure)
-                 (const Kv__IntroduceResponse *message,
-                  void *closure_data);
-typedef void (*Kv__RegistryEntry_Closure)
-                 (const Kv__RegistryEntry *message,
-                  void *closure_data);
-typedef void (*Kv__HeartbeatRequest_Closure)
-                 (const Kv__HeartbeatRequest *message,
-                  void *closure_data);
-typedef void (*Kv__HeartbeatResponse_Closure)
-                 (const Kv__HeartbeatResponse *message,
-                  void *closure_data);
-typedef void (*Kv__StoreRequest_Closure)
-                 (const Kv__StoreRequest *message,
-                  void *closure_data);
-typedef void (*Kv__StoreResponse_Closure)
-                 (const Kv__StoreResponse *message,
-                  void *closure_data);
-typedef void (*Kv__GatherRequest_Closure)
-                 (const Kv__GatherRequest *message,
-                  void *closure_data);
-typedef void (*Kv__GatherResponse_Closure)
-                 (const Kv__GatherResponse *message,
-                  void *closure_data);
-typedef void (*Kv__GetPositionsRequest__Shard_Closure)
-                 (const Kv__GetPositionsRequest__Shard *message,
-                  void *closure_data);
-typedef void (*Kv__GetPositionsRequest_Closure)
-                 (const Kv__GetPositionsRequest *message,
-                  void *closure_data);
-typedef void (*Kv__GetPositionsResponse__Position_Closure)
-                 (const Kv__GetPositionsResponse__Position *message,
-                  void *closure_data);
-typedef void (*Kv__GetPositionsResponse_Closure)
-                 (const Kv__GetPositionsResponse *message,
-                  void *closure_data);
-typedef void (*Kv__GetCommitsRequest__Wanted_Closure)
-                 (const Kv__GetCommitsRequest__Wanted *message,
-                  void *closure_data);
-typedef void (*Kv__GetCommitsRequest_Closure)
-                 (const Kv__GetCommitsRequest *message,
-                  void *closure_data);
-typedef void (*Kv__GetCommitsResponse__Commit_Closure)
-                 (const Kv__GetCommitsResponse__Commit *message,
-                  void *closure_data);
-typedef void (*Kv__GetCommitsResponse_Closure)
-                 (const Kv__GetCommitsResponse *message,
                   void *closure_data);
 
 /* --- services --- */
@@ -3074,34 +1723,6 @@ struct Kv__Kv_Service
                              const Kv__GetShardContentsRequest *input,
                              Kv__GetShardContentsResponse_Closure closure,
                              void *closure_data);
-  void (*get_status)(Kv__Kv_Service *service,
-                     const Kv__GetStatusRequest *input,
-                     Kv__GetStatusResponse_Closure closure,
-                     void *closure_data);
-  void (*get_shard_map)(Kv__Kv_Service *service,
-                        const Kv__GetShardMapRequest *input,
-                        Kv__GetShardMapResponse_Closure closure,
-                        void *closure_data);
-  void (*get_view)(Kv__Kv_Service *service,
-                   const Kv__GetViewRequest *input,
-                   Kv__View_Closure closure,
-                   void *closure_data);
-  void (*recover)(Kv__Kv_Service *service,
-                  const Kv__RecoverRequest *input,
-                  Kv__RecoverResponse_Closure closure,
-                  void *closure_data);
-  void (*authenticate)(Kv__Kv_Service *service,
-                       const Kv__AuthenticateRequest *input,
-                       Kv__AuthenticateResponse_Closure closure,
-                       void *closure_data);
-  void (*replicate_set)(Kv__Kv_Service *service,
-                        const Kv__SetRequest *input,
-                        Kv__ReplicateSetResponse_Closure closure,
-                        void *closure_data);
-  void (*raise_versions)(Kv__Kv_Service *service,
-                         const Kv__RaiseVersionsRequest *input,
-                         Kv__RaiseVersionsResponse_Closure closure,
-                         void *closure_data);
   void (*increment)(Kv__Kv_Service *service,
                     const Kv__IncrementRequest *input,
                     Kv__WriteResponse_Closure closure,
@@ -3126,10 +1747,26 @@ struct Kv__Kv_Service
                 const Kv__WatchRequest *input,
                 Kv__WatchResponse_Closure closure,
                 void *closure_data);
-  void (*change_settings)(Kv__Kv_Service *service,
-                          const Kv__ChangeSettingsRequest *input,
-                          Kv__Settings_Closure closure,
-                          void *closure_data);
+  void (*watch_stream)(Kv__Kv_Service *service,
+                       const Kv__WatchRequest *input,
+                       Kv__WatchResponse_Closure closure,
+                       void *closure_data);
+  void (*get_shard_map)(Kv__Kv_Service *service,
+                        const Kv__GetShardMapRequest *input,
+                        Kv__GetShardMapResponse_Closure closure,
+                        void *closure_data);
+  void (*get_view)(Kv__Kv_Service *service,
+                   const Kv__GetViewRequest *input,
+                   Kv__View_Closure closure,
+                   void *closure_data);
+  void (*authenticate)(Kv__Kv_Service *service,
+                       const Kv__AuthenticateRequest *input,
+                       Kv__AuthenticateResponse_Closure closure,
+                       void *closure_data);
+  void (*replicate_set)(Kv__Kv_Service *service,
+                        const Kv__SetRequest *input,
+                        Kv__ReplicateSetResponse_Closure closure,
+                        void *closure_data);
 };
 typedef void (*Kv__Kv_ServiceDestroy)(Kv__Kv_Service *);
 void kv__kv__init (Kv__Kv_Service *service,
@@ -3142,20 +1779,17 @@ void kv__kv__init (Kv__Kv_Service *service,
       function_prefix__ ## set,\
       function_prefix__ ## delete,\
       function_prefix__ ## get_shard_contents,\
-      function_prefix__ ## get_status,\
-      function_prefix__ ## get_shard_map,\
-      function_prefix__ ## get_view,\
-      function_prefix__ ## recover,\
-      function_prefix__ ## authenticate,\
-      function_prefix__ ## replicate_set,\
-      function_prefix__ ## raise_versions,\
       function_prefix__ ## increment,\
       function_prefix__ ## touch,\
       function_prefix__ ## transact,\
       function_prefix__ ## lock,\
       function_prefix__ ## scan,\
       function_prefix__ ## watch,\
-      function_prefix__ ## change_settings  }
+      function_prefix__ ## watch_stream,\
+      function_prefix__ ## get_shard_map,\
+      function_prefix__ ## get_view,\
+      function_prefix__ ## authenticate,\
+      function_prefix__ ## replicate_set  }
 void kv__kv__get(ProtobufCService *service,
                  const Kv__GetRequest *input,
                  Kv__GetResponse_Closure closure,
@@ -3172,34 +1806,6 @@ void kv__kv__get_shard_contents(ProtobufCService *service,
                                 const Kv__GetShardContentsRequest *input,
                                 Kv__GetShardContentsResponse_Closure closure,
                                 void *closure_data);
-void kv__kv__get_status(ProtobufCService *service,
-                        const Kv__GetStatusRequest *input,
-                        Kv__GetStatusResponse_Closure closure,
-                        void *closure_data);
-void kv__kv__get_shard_map(ProtobufCService *service,
-                           const Kv__GetShardMapRequest *input,
-                           Kv__GetShardMapResponse_Closure closure,
-                           void *closure_data);
-void kv__kv__get_view(ProtobufCService *service,
-                      const Kv__GetViewRequest *input,
-                      Kv__View_Closure closure,
-                      void *closure_data);
-void kv__kv__recover(ProtobufCService *service,
-                     const Kv__RecoverRequest *input,
-                     Kv__RecoverResponse_Closure closure,
-                     void *closure_data);
-void kv__kv__authenticate(ProtobufCService *service,
-                          const Kv__AuthenticateRequest *input,
-                          Kv__AuthenticateResponse_Closure closure,
-                          void *closure_data);
-void kv__kv__replicate_set(ProtobufCService *service,
-                           const Kv__SetRequest *input,
-                           Kv__ReplicateSetResponse_Closure closure,
-                           void *closure_data);
-void kv__kv__raise_versions(ProtobufCService *service,
-                            const Kv__RaiseVersionsRequest *input,
-                            Kv__RaiseVersionsResponse_Closure closure,
-                            void *closure_data);
 void kv__kv__increment(ProtobufCService *service,
                        const Kv__IncrementRequest *input,
                        Kv__WriteResponse_Closure closure,
@@ -3224,90 +1830,30 @@ void kv__kv__watch(ProtobufCService *service,
                    const Kv__WatchRequest *input,
                    Kv__WatchResponse_Closure closure,
                    void *closure_data);
-void kv__kv__change_settings(ProtobufCService *service,
-                             const Kv__ChangeSettingsRequest *input,
-                             Kv__Settings_Closure closure,
-                             void *closure_data);
-typedef struct Kv__Peer_Service Kv__Peer_Service;
-struct Kv__Peer_Service
-{
-  ProtobufCService base;
-  void (*introduce)(Kv__Peer_Service *service,
-                    const Kv__IntroduceRequest *input,
-                    Kv__IntroduceResponse_Closure closure,
-                    void *closure_data);
-  void (*heartbeat)(Kv__Peer_Service *service,
-                    const Kv__HeartbeatRequest *input,
-                    Kv__HeartbeatResponse_Closure closure,
-                    void *closure_data);
-  void (*store)(Kv__Peer_Service *service,
-                const Kv__StoreRequest *input,
-                Kv__StoreResponse_Closure closure,
-                void *closure_data);
-  void (*gather)(Kv__Peer_Service *service,
-                 const Kv__GatherRequest *input,
-                 Kv__GatherResponse_Closure closure,
-                 void *closure_data);
-  void (*pass_on)(Kv__Peer_Service *service,
-                  const Kv__SetRequest *input,
-                  Kv__SetResponse_Closure closure,
-                  void *closure_data);
-  void (*get_positions)(Kv__Peer_Service *service,
-                        const Kv__GetPositionsRequest *input,
-                        Kv__GetPositionsResponse_Closure closure,
-                        void *closure_data);
-  void (*get_commits)(Kv__Peer_Service *service,
-                      const Kv__GetCommitsRequest *input,
-                      Kv__GetCommitsResponse_Closure closure,
+void kv__kv__watch_stream(ProtobufCService *service,
+                          const Kv__WatchRequest *input,
+                          Kv__WatchResponse_Closure closure,
+                          void *closure_data);
+void kv__kv__get_shard_map(ProtobufCService *service,
+                           const Kv__GetShardMapRequest *input,
+                           Kv__GetShardMapResponse_Closure closure,
+                           void *closure_data);
+void kv__kv__get_view(ProtobufCService *service,
+                      const Kv__GetViewRequest *input,
+                      Kv__View_Closure closure,
                       void *closure_data);
-};
-typedef void (*Kv__Peer_ServiceDestroy)(Kv__Peer_Service *);
-void kv__peer__init (Kv__Peer_Service *service,
-                     Kv__Peer_ServiceDestroy destroy);
-#define KV__PEER__BASE_INIT \
-    { &kv__peer__descriptor, protobuf_c_service_invoke_internal, NULL }
-#define KV__PEER__INIT(function_prefix__) \
-    { KV__PEER__BASE_INIT,\
-      function_prefix__ ## introduce,\
-      function_prefix__ ## heartbeat,\
-      function_prefix__ ## store,\
-      function_prefix__ ## gather,\
-      function_prefix__ ## pass_on,\
-      function_prefix__ ## get_positions,\
-      function_prefix__ ## get_commits  }
-void kv__peer__introduce(ProtobufCService *service,
-                         const Kv__IntroduceRequest *input,
-                         Kv__IntroduceResponse_Closure closure,
-                         void *closure_data);
-void kv__peer__heartbeat(ProtobufCService *service,
-                         const Kv__HeartbeatRequest *input,
-                         Kv__HeartbeatResponse_Closure closure,
-                         void *closure_data);
-void kv__peer__store(ProtobufCService *service,
-                     const Kv__StoreRequest *input,
-                     Kv__StoreResponse_Closure closure,
-                     void *closure_data);
-void kv__peer__gather(ProtobufCService *service,
-                      const Kv__GatherRequest *input,
-                      Kv__GatherResponse_Closure closure,
-                      void *closure_data);
-void kv__peer__pass_on(ProtobufCService *service,
-                       const Kv__SetRequest *input,
-                       Kv__SetResponse_Closure closure,
-                       void *closure_data);
-void kv__peer__get_positions(ProtobufCService *service,
-                             const Kv__GetPositionsRequest *input,
-                             Kv__GetPositionsResponse_Closure closure,
-                             void *closure_data);
-void kv__peer__get_commits(ProtobufCService *service,
-                           const Kv__GetCommitsRequest *input,
-                           Kv__GetCommitsResponse_Closure closure,
+void kv__kv__authenticate(ProtobufCService *service,
+                          const Kv__AuthenticateRequest *input,
+                          Kv__AuthenticateResponse_Closure closure,
+                          void *closure_data);
+void kv__kv__replicate_set(ProtobufCService *service,
+                           const Kv__SetRequest *input,
+                           Kv__ReplicateSetResponse_Closure closure,
                            void *closure_data);
 
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    kv__durability__descriptor;
-extern const ProtobufCEnumDescriptor    kv__shard_state__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__call_id__descriptor;
@@ -3330,53 +1876,21 @@ extern const ProtobufCMessageDescriptor kv__scan_response__item__descriptor;
 extern const ProtobufCMessageDescriptor kv__watch_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__watch_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__watch_response__change__descriptor;
-extern const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__raise_versions_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__shard_copy__descriptor;
 extern const ProtobufCEnumDescriptor    kv__shard_copy__part__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_shard_contents_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_shard_contents_response__get_shard_value__descriptor;
-extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__get_status_response__descriptor;
-extern const ProtobufCMessageDescriptor kv__settings__descriptor;
-extern const ProtobufCMessageDescriptor kv__change_settings_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;
-extern const ProtobufCMessageDescriptor kv__peer_status__descriptor;
-extern const ProtobufCMessageDescriptor kv__load_sample__descriptor;
-extern const ProtobufCMessageDescriptor kv__memory_part__descriptor;
-extern const ProtobufCMessageDescriptor kv__connection_usage__descriptor;
-extern const ProtobufCMessageDescriptor kv__shard_status__descriptor;
 extern const ProtobufCMessageDescriptor kv__hello__descriptor;
 extern const ProtobufCMessageDescriptor kv__error__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_shard_map_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_shard_map_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_view_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__recover_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__recover_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__authenticate_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__authenticate_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__view__descriptor;
 extern const ProtobufCMessageDescriptor kv__member__descriptor;
-extern const ProtobufCMessageDescriptor kv__introduce_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__introduce_response__descriptor;
-extern const ProtobufCMessageDescriptor kv__registry_entry__descriptor;
-extern const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor;
-extern const ProtobufCMessageDescriptor kv__store_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__store_response__descriptor;
-extern const ProtobufCMessageDescriptor kv__gather_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__gather_response__descriptor;
-extern const ProtobufCMessageDescriptor kv__get_positions_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__get_positions_request__shard__descriptor;
-extern const ProtobufCMessageDescriptor kv__get_positions_response__descriptor;
-extern const ProtobufCMessageDescriptor kv__get_positions_response__position__descriptor;
-extern const ProtobufCMessageDescriptor kv__get_commits_request__descriptor;
-extern const ProtobufCMessageDescriptor kv__get_commits_request__wanted__descriptor;
-extern const ProtobufCMessageDescriptor kv__get_commits_response__descriptor;
-extern const ProtobufCMessageDescriptor kv__get_commits_response__commit__descriptor;
 extern const ProtobufCServiceDescriptor kv__kv__descriptor;
-extern const ProtobufCServiceDescriptor kv__peer__descriptor;
 
 PROTOBUF_C__END_DECLS
 

@@ -115,6 +115,21 @@ extension NodeHandler {
         } catch { return .malformed }
     }
 
+    /// Sends an operator's request to the node that it names, for a caller that reaches only this node.
+    /// - Returns: false = the name is empty or this node's, so this node answers.
+    func relay(_ request: some RequestMessage, _ frame: RequestFrame, to name: String, now: MonotonicTime)
+        throws(RPCError) -> Bool
+    {
+        if name.isEmpty || name == node.name { return false }
+        // The largest of these answers is a status, which has a line for each shard.
+        let bytes = 4096 + 128 * table.shardCount
+        guard node.forwarder.hasRoom(for: bytes) else { throw Overload.error }
+        lateBytes += bytes
+        let timeout = deadline(of: frame, now: now).milliseconds(since: now)
+        node.forwarder.relay(request, to: name, timeoutMilliseconds: timeout, bytes: bytes, address(of: frame))
+        return true
+    }
+
     func liveness(of connection: UInt64) -> ConnectionLiveness {
         if let known = waitingConnections[connection] { return known }
         waitingConnections[connection] = ConnectionLiveness()

@@ -12,6 +12,8 @@ enum Refusal: Error {
         case notReplicable = "a replicated Set needs a call id, and has no condition and no options: use Set"
         case emptyCondition = "the condition says nothing: set absent, present, a version above 0, or a value"
         case lockWithoutOwnerOrEnd = "a lock needs an owner that is not empty, and a time to live above 0"
+        case touchWithoutTimeToLive = "a Touch needs either ttl_ms above 0, or persist for a key that never expires"
+        case incrementWithoutAmount = "the amount is 0 or missing: set it, or set zero_allowed"
         case emptyTransaction = "the transaction has no check and no operation"
         case longTransaction = "too many checks or operations (limit 128 for each list): split the transaction"
         case emptyOperation = "an operation of the transaction has no request"

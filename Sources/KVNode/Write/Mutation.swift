@@ -71,8 +71,12 @@ enum Mutation {
         case .set(let it):
             try rules.check(key, value: it.pointee.value.len, ttlMilliseconds: it.pointee.ttl_ms, it.pointee.condition)
         case .delete(let it): try rules.check(key, it.pointee.condition)
-        case .increment(let it): try rules.check(key, value: 0, ttlMilliseconds: it.pointee.ttl_ms)
-        case .touch(let it): try rules.check(key, ttlMilliseconds: it.pointee.ttl_ms, it.pointee.condition)
+        case .increment(let it):
+            try rules.check(key, value: 0, ttlMilliseconds: it.pointee.ttl_ms)
+            if it.pointee.amount == 0, it.pointee.zero_allowed == 0 { throw .invalid(.incrementWithoutAmount) }
+        case .touch(let it):
+            try rules.check(key, ttlMilliseconds: it.pointee.ttl_ms, it.pointee.condition)
+            if (it.pointee.ttl_ms == 0) == (it.pointee.persist == 0) { throw .invalid(.touchWithoutTimeToLive) }
         case .transact(let it): try it.pointee.check(rules)
         case .lock(let it, _):
             try rules.check(key, value: it.pointee.owner.len, ttlMilliseconds: it.pointee.ttl_ms)

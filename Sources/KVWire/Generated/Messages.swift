@@ -1,4 +1,4 @@
-// Generated from proto/kv.proto by scripts/generate-proto.sh. Do not edit.
+// Generated from proto/ by scripts/generate-proto.sh. Do not edit.
 // swift-format-ignore-file
 
 package import CKeyValueProto
@@ -200,7 +200,7 @@ package struct SetRequest: GeneratedMessage, Hashable {
     /// 0 = any replica takes the request to the primary. Otherwise a node that is not the primary answers with the view.
     /// A client sends the number of the view that it knows, or 1 if it knows none.
     package var view: UInt64
-    /// Missing = each request is a new write.
+    /// For client libraries that route by shard. Applications set request_id instead.
     package var call: CallID
     package var durability: DurabilityLevel
     /// Missing = the write always happens.
@@ -211,6 +211,12 @@ package struct SetRequest: GeneratedMessage, Hashable {
     package var withOldValue: Bool
     /// A key that has a value keeps its time to live. ttl_ms counts only for a key without one.
     package var keepTTL: Bool
+    /// Makes the write safe to retry: draw a new id for each write, and send the same id with every attempt. It is a
+    /// UUIDv7, or any 32 hexadecimal digits whose first 12 are the time in milliseconds since 1970 and whose others are
+    /// random. A retry gets the first result, for about a minute. After that, or after a restart of all replicas, it is
+    /// UNKNOWN and does not run. A different request with a remembered id is INVALID_ARGUMENT.
+    /// Empty = each request is a new write, so never retry it.
+    package var requestID: String
 
     package init(
         key: [UInt8] = [],
@@ -222,7 +228,8 @@ package struct SetRequest: GeneratedMessage, Hashable {
         condition: WriteCondition? = nil,
         withVersion: Bool = false,
         withOldValue: Bool = false,
-        keepTTL: Bool = false
+        keepTTL: Bool = false,
+        requestID: String = ""
     ) {
         self.key = key
         self.value = value
@@ -234,6 +241,7 @@ package struct SetRequest: GeneratedMessage, Hashable {
         self.withVersion = withVersion
         self.withOldValue = withOldValue
         self.keepTTL = keepTTL
+        self.requestID = requestID
     }
 
     package init(_ message: Kv__SetRequest) {
@@ -247,14 +255,16 @@ package struct SetRequest: GeneratedMessage, Hashable {
         self.withVersion = message.with_version != 0
         self.withOldValue = message.with_old_value != 0
         self.keepTTL = message.keep_ttl != 0
+        self.requestID = String(cString: message.request_id!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 63
+        var count = 70
         count += self.key.count
         count += self.value.count
         count += self.call.maxEncodedBytes
         count += self.condition?.maxEncodedBytes ?? 0
+        count += self.requestID.utf8.count
         return count
     }
 
@@ -280,6 +290,7 @@ package struct SetRequest: GeneratedMessage, Hashable {
         message.with_version = self.withVersion ? 1 : 0
         message.with_old_value = self.withOldValue ? 1 : 0
         message.keep_ttl = self.keepTTL ? 1 : 0
+        message.request_id = arena.text(self.requestID)
         return message
     }
 }
@@ -422,6 +433,7 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
     package var durability: DurabilityLevel
     package var condition: WriteCondition?
     package var withOldValue: Bool
+    package var requestID: String
 
     package init(
         key: [UInt8] = [],
@@ -429,7 +441,8 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
         call: CallID = .none,
         durability: DurabilityLevel = .ofServer,
         condition: WriteCondition? = nil,
-        withOldValue: Bool = false
+        withOldValue: Bool = false,
+        requestID: String = ""
     ) {
         self.key = key
         self.view = view
@@ -437,6 +450,7 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
         self.durability = durability
         self.condition = condition
         self.withOldValue = withOldValue
+        self.requestID = requestID
     }
 
     package init(_ message: Kv__DeleteRequest) {
@@ -446,13 +460,15 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
         self.durability = DurabilityLevel(message.durability)
         self.condition = message.condition == nil ? nil : WriteCondition(message.condition!.pointee)
         self.withOldValue = message.with_old_value != 0
+        self.requestID = String(cString: message.request_id!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 38
+        var count = 45
         count += self.key.count
         count += self.call.maxEncodedBytes
         count += self.condition?.maxEncodedBytes ?? 0
+        count += self.requestID.utf8.count
         return count
     }
 
@@ -474,6 +490,7 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
         message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.condition = self.condition?.stored(in: &arena)
         message.with_old_value = self.withOldValue ? 1 : 0
+        message.request_id = arena.text(self.requestID)
         return message
     }
 }
@@ -482,7 +499,7 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
 /// Another value is FAILED_PRECONDITION, and a sum beyond 64 bits is OUT_OF_RANGE; then nothing is written.
 package struct IncrementRequest: GeneratedMessage, Hashable {
     package var key: [UInt8]
-    /// Negative subtracts.
+    /// Negative subtracts. 0 is INVALID_ARGUMENT without zero_allowed, so a forgotten amount cannot disable a quota.
     package var amount: Int64
     /// For a new counter; one that exists keeps its time to live. 0 = never expires.
     package var ttlMilliseconds: Int64
@@ -492,6 +509,10 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
     package var durability: DurabilityLevel
     /// The counter stays as it is if the sum would be above this; with a negative amount, below it.
     package var limit: Int64?
+    /// As in SetRequest.
+    package var requestID: String
+    /// The amount may be 0.
+    package var zeroAllowed: Bool
 
     package init(
         key: [UInt8] = [],
@@ -500,7 +521,9 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
         view: UInt64 = 0,
         call: CallID = .none,
         durability: DurabilityLevel = .ofServer,
-        limit: Int64? = nil
+        limit: Int64? = nil,
+        requestID: String = "",
+        zeroAllowed: Bool = false
     ) {
         self.key = key
         self.amount = amount
@@ -509,6 +532,8 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
         self.call = call
         self.durability = durability
         self.limit = limit
+        self.requestID = requestID
+        self.zeroAllowed = zeroAllowed
     }
 
     package init(_ message: Kv__IncrementRequest) {
@@ -522,12 +547,15 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
         case 7: self.limit = .some(message.limit)
         default: self.limit = nil
         }
+        self.requestID = String(cString: message.request_id!)
+        self.zeroAllowed = message.zero_allowed != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 64
+        var count = 74
         count += self.key.count
         count += self.call.maxEncodedBytes
+        count += self.requestID.utf8.count
         return count
     }
 
@@ -553,6 +581,8 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
             message.bound_case = .init(7)
             message.limit = value
         }
+        message.request_id = arena.text(self.requestID)
+        message.zero_allowed = self.zeroAllowed ? 1 : 0
         return message
     }
 }
@@ -562,12 +592,16 @@ package struct TouchRequest: GeneratedMessage, Hashable {
     package var key: [UInt8]
     /// Also return the value: a Get that touches.
     package var withValue: Bool
-    /// The fields below are those of SetRequest.
+    /// Above 0, unless `persist` is set. So a forgotten field cannot make a lock or a session permanent.
     package var ttlMilliseconds: Int64
+    /// The next five fields are those of SetRequest.
     package var view: UInt64
     package var call: CallID
     package var durability: DurabilityLevel
     package var condition: WriteCondition?
+    package var requestID: String
+    /// The key never expires. ttl_ms must be 0.
+    package var persist: Bool
 
     package init(
         key: [UInt8] = [],
@@ -576,7 +610,9 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         view: UInt64 = 0,
         call: CallID = .none,
         durability: DurabilityLevel = .ofServer,
-        condition: WriteCondition? = nil
+        condition: WriteCondition? = nil,
+        requestID: String = "",
+        persist: Bool = false
     ) {
         self.key = key
         self.withValue = withValue
@@ -585,6 +621,8 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         self.call = call
         self.durability = durability
         self.condition = condition
+        self.requestID = requestID
+        self.persist = persist
     }
 
     package init(_ message: Kv__TouchRequest) {
@@ -595,13 +633,16 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         self.call = CallID(message.call)
         self.durability = DurabilityLevel(message.durability)
         self.condition = message.condition == nil ? nil : WriteCondition(message.condition!.pointee)
+        self.requestID = String(cString: message.request_id!)
+        self.persist = message.persist != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 50
+        var count = 60
         count += self.key.count
         count += self.call.maxEncodedBytes
         count += self.condition?.maxEncodedBytes ?? 0
+        count += self.requestID.utf8.count
         return count
     }
 
@@ -624,6 +665,8 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         message.call = self.call.stored(in: &arena)
         message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.condition = self.condition?.stored(in: &arena)
+        message.request_id = arena.text(self.requestID)
+        message.persist = self.persist ? 1 : 0
         return message
     }
 }
@@ -640,6 +683,7 @@ package struct TransactRequest: GeneratedMessage, Hashable {
     package var view: UInt64
     package var call: CallID
     package var durability: DurabilityLevel
+    package var requestID: String
 
     package init(
         checks: [TransactRequest.Check] = [],
@@ -647,7 +691,8 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         otherwise: [TransactRequest.Operation] = [],
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer
+        durability: DurabilityLevel = .ofServer,
+        requestID: String = ""
     ) {
         self.checks = checks
         self.then = then
@@ -655,6 +700,7 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         self.view = view
         self.call = call
         self.durability = durability
+        self.requestID = requestID
     }
 
     package init(_ message: Kv__TransactRequest) {
@@ -664,10 +710,11 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         self.view = message.view
         self.call = CallID(message.call)
         self.durability = DurabilityLevel(message.durability)
+        self.requestID = String(cString: message.request_id!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 42
+        var count = 49
         count += 7 * self.checks.count
         for element in self.checks { count += element.maxEncodedBytes }
         count += 7 * self.then.count
@@ -675,6 +722,7 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         count += 7 * self.otherwise.count
         for element in self.otherwise { count += element.maxEncodedBytes }
         count += self.call.maxEncodedBytes
+        count += self.requestID.utf8.count
         return count
     }
 
@@ -699,6 +747,7 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         message.view = self.view
         message.call = self.call.stored(in: &arena)
         message.durability = Kv__Durability(UInt32(self.durability.rawValue))
+        message.request_id = arena.text(self.requestID)
         return message
     }
 }
@@ -748,7 +797,7 @@ extension TransactRequest {
 }
 
 extension TransactRequest {
-    /// An operation sees what those before it wrote. It has no view, call or durability of its own. The result of a Get
+    /// An operation sees what those before it wrote. It has no view, id or durability of its own. The result of a Get
     /// has was_found, value, version and ttl_ms_remaining.
     package struct Operation: GeneratedMessage, Hashable {
         package enum Request: Sendable, Hashable {
@@ -843,6 +892,8 @@ package struct LockRequest: GeneratedMessage, Hashable {
     package var waitMilliseconds: Int
     /// The least ticket gets the lock first. 0 = the primary gives one: its clock in microseconds since 1970.
     package var ticket: UInt64
+    /// As in SetRequest.
+    package var requestID: String
 
     package init(
         key: [UInt8] = [],
@@ -852,7 +903,8 @@ package struct LockRequest: GeneratedMessage, Hashable {
         call: CallID = .none,
         durability: DurabilityLevel = .ofServer,
         waitMilliseconds: Int = 0,
-        ticket: UInt64 = 0
+        ticket: UInt64 = 0,
+        requestID: String = ""
     ) {
         self.key = key
         self.owner = owner
@@ -862,6 +914,7 @@ package struct LockRequest: GeneratedMessage, Hashable {
         self.durability = durability
         self.waitMilliseconds = waitMilliseconds
         self.ticket = ticket
+        self.requestID = requestID
     }
 
     package init(_ message: Kv__LockRequest) {
@@ -873,13 +926,15 @@ package struct LockRequest: GeneratedMessage, Hashable {
         self.durability = DurabilityLevel(message.durability)
         self.waitMilliseconds = Int(clamping: message.wait_ms)
         self.ticket = message.ticket
+        self.requestID = String(cString: message.request_id!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 64
+        var count = 71
         count += self.key.count
         count += self.owner.count
         count += self.call.maxEncodedBytes
+        count += self.requestID.utf8.count
         return count
     }
 
@@ -903,6 +958,7 @@ package struct LockRequest: GeneratedMessage, Hashable {
         message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.wait_ms = UInt32(clamping: self.waitMilliseconds)
         message.ticket = self.ticket
+        message.request_id = arena.text(self.requestID)
         return message
     }
 }
@@ -1266,75 +1322,6 @@ extension WatchResponse {
     }
 }
 
-/// Asks a shard's primary to give only versions above this one from now on, as a restore must. It answers notReady until
-/// the shard has a view that does.
-package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
-    package var shard: Int
-    package var above: Version
-
-    package init(
-        shard: Int = 0,
-        above: Version = .none
-    ) {
-        self.shard = shard
-        self.above = above
-    }
-
-    package init(_ message: Kv__RaiseVersionsRequest) {
-        self.shard = Int(clamping: message.shard)
-        self.above = Version(rawValue: message.above)
-    }
-
-    package var maxEncodedBytes: Int {
-        22
-    }
-
-    @inline(__always)
-    static var blank: Kv__RaiseVersionsRequest {
-        var message = Kv__RaiseVersionsRequest()
-        kv__raise_versions_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__RaiseVersionsRequest {
-        var message = Self.blank
-        message.shard = Int32(clamping: self.shard)
-        message.above = self.above.rawValue
-        return message
-    }
-}
-
-package struct RaiseVersionsResponse: GeneratedMessage, Hashable {
-
-    package init(
-    ) {
-    }
-
-    package init(_ message: Kv__RaiseVersionsResponse) {
-    }
-
-    package var maxEncodedBytes: Int {
-        1
-    }
-
-    @inline(__always)
-    static var blank: Kv__RaiseVersionsResponse {
-        var message = Kv__RaiseVersionsResponse()
-        kv__raise_versions_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__RaiseVersionsResponse {
-        Self.blank
-    }
-}
-
 package struct GetShardContentsRequest: GeneratedMessage, Hashable {
     package var shard: Int
     /// Empty = from the start; otherwise next_page_token of the page before, from the same server.
@@ -1585,22 +1572,485 @@ package struct ShardValue: GeneratedMessage, Hashable {
     }
 }
 
+/// The first frame of a server.
+package struct Hello: GeneratedMessage, Hashable {
+    package var serverTimeMilliseconds: UInt64
+    package var protocolVersion: UInt32
+    /// The limits of new writes at this moment. They may change while the connection lasts.
+    package var maxKeyBytes: Int
+    package var maxValueBytes: Int
+    /// No frame of this connection is larger, in either direction, however the limits change.
+    package var maxPayloadBytes: Int
+    package var node: String
+    package var serverVersion: String
+    package var mapEpoch: UInt64
+    /// The cluster's identifier. A client that expects another one has the address of a stranger.
+    package var cluster: String
+    /// Tells the processes apart that the node has had.
+    package var process: UInt64
+    /// What another server proves its membership by; see Introduce.
+    package var challenge: [UInt8]
+    /// For servers that start (R12): a hash of the registry's location, and the greatest revision seen there.
+    package var registry: UInt64
+    package var registryRevision: UInt64
+
+    package init(
+        serverTimeMilliseconds: UInt64 = 0,
+        protocolVersion: UInt32 = 0,
+        maxKeyBytes: Int = 0,
+        maxValueBytes: Int = 0,
+        maxPayloadBytes: Int = 0,
+        node: String = "",
+        serverVersion: String = "",
+        mapEpoch: UInt64 = 0,
+        cluster: String = "",
+        process: UInt64 = 0,
+        challenge: [UInt8] = [],
+        registry: UInt64 = 0,
+        registryRevision: UInt64 = 0
+    ) {
+        self.serverTimeMilliseconds = serverTimeMilliseconds
+        self.protocolVersion = protocolVersion
+        self.maxKeyBytes = maxKeyBytes
+        self.maxValueBytes = maxValueBytes
+        self.maxPayloadBytes = maxPayloadBytes
+        self.node = node
+        self.serverVersion = serverVersion
+        self.mapEpoch = mapEpoch
+        self.cluster = cluster
+        self.process = process
+        self.challenge = challenge
+        self.registry = registry
+        self.registryRevision = registryRevision
+    }
+
+    package init(_ message: Kv__Hello) {
+        self.serverTimeMilliseconds = message.server_time_ms
+        self.protocolVersion = message.protocol_version
+        self.maxKeyBytes = Int(clamping: message.max_key_bytes)
+        self.maxValueBytes = Int(clamping: message.max_value_bytes)
+        self.maxPayloadBytes = Int(clamping: message.max_payload_bytes)
+        self.node = String(cString: message.node!)
+        self.serverVersion = String(cString: message.server_version!)
+        self.mapEpoch = message.map_epoch
+        self.cluster = String(cString: message.cluster!)
+        self.process = message.process
+        self.challenge = [UInt8](message.challenge.view)
+        self.registry = message.registry
+        self.registryRevision = message.registry_revision
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 106
+        count += self.node.utf8.count
+        count += self.serverVersion.utf8.count
+        count += self.cluster.utf8.count
+        count += self.challenge.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__Hello {
+        var message = Kv__Hello()
+        kv__hello__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__Hello {
+        var message = Self.blank
+        message.server_time_ms = self.serverTimeMilliseconds
+        message.protocol_version = self.protocolVersion
+        message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
+        message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
+        message.max_payload_bytes = UInt32(clamping: self.maxPayloadBytes)
+        message.node = arena.text(self.node)
+        message.server_version = arena.text(self.serverVersion)
+        message.map_epoch = self.mapEpoch
+        message.cluster = arena.text(self.cluster)
+        message.process = self.process
+        message.challenge = self.challenge.viewed
+        message.registry = self.registry
+        message.registry_revision = self.registryRevision
+        return message
+    }
+}
+
+/// The payload of a RESPONSE whose status is not OK, and of GOAWAY.
+package struct ErrorDetails: GeneratedMessage, Hashable {
+    package var message: String
+    package var serverTimeMilliseconds: UInt64
+    /// Where to go instead: the shard's newest view, as this server knows it.
+    package var view: View?
+    /// With the reason tooOld: the shard takes only calls that began after this time, in milliseconds since 1970.
+    package var callFloorMilliseconds: UInt64
+
+    package init(
+        message: String = "",
+        serverTimeMilliseconds: UInt64 = 0,
+        view: View? = nil,
+        callFloorMilliseconds: UInt64 = 0
+    ) {
+        self.message = message
+        self.serverTimeMilliseconds = serverTimeMilliseconds
+        self.view = view
+        self.callFloorMilliseconds = callFloorMilliseconds
+    }
+
+    package init(_ message: Kv__Error) {
+        self.message = String(cString: message.message!)
+        self.serverTimeMilliseconds = message.server_time_ms
+        self.view = message.view == nil ? nil : View(message.view!.pointee)
+        self.callFloorMilliseconds = message.call_floor_ms
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 34
+        count += self.message.utf8.count
+        count += self.view?.maxEncodedBytes ?? 0
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__Error {
+        var message = Kv__Error()
+        kv__error__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__Error {
+        var message = Self.blank
+        message.message = arena.text(self.message)
+        message.server_time_ms = self.serverTimeMilliseconds
+        message.view = self.view?.stored(in: &arena)
+        message.call_floor_ms = self.callFloorMilliseconds
+        return message
+    }
+}
+
+package struct GetShardMapRequest: GeneratedMessage, Hashable {
+
+    package init(
+    ) {
+    }
+
+    package init(_ message: Kv__GetShardMapRequest) {
+    }
+
+    package var maxEncodedBytes: Int {
+        1
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetShardMapRequest {
+        var message = Kv__GetShardMapRequest()
+        kv__get_shard_map_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetShardMapRequest {
+        Self.blank
+    }
+}
+
+package struct GetShardMapResponse: GeneratedMessage, Hashable {
+    /// The map in force at the server, as a shard map's file has it.
+    package var json: [UInt8]
+    /// Its number, which the JSON need not name.
+    package var epoch: UInt64
+    /// The views that the server knows.
+    package var views: [View]
+
+    package init(
+        json: [UInt8] = [],
+        epoch: UInt64 = 0,
+        views: [View] = []
+    ) {
+        self.json = json
+        self.epoch = epoch
+        self.views = views
+    }
+
+    package init(_ message: Kv__GetShardMapResponse) {
+        self.json = [UInt8](message.json.view)
+        self.epoch = message.epoch
+        self.views = UnsafeBufferPointer(start: message.views, count: message.n_views).map { View($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 24
+        count += self.json.count
+        count += 7 * self.views.count
+        for element in self.views { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetShardMapResponse {
+        var message = Kv__GetShardMapResponse()
+        kv__get_shard_map_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetShardMapResponse {
+        var message = Self.blank
+        message.json = self.json.viewed
+        message.epoch = self.epoch
+        message.n_views = self.views.count
+        message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+package struct GetViewRequest: GeneratedMessage, Hashable {
+    package var shard: Int
+
+    package init(
+        shard: Int = 0
+    ) {
+        self.shard = shard
+    }
+
+    package init(_ message: Kv__GetViewRequest) {
+        self.shard = Int(clamping: message.shard)
+    }
+
+    package var maxEncodedBytes: Int {
+        12
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetViewRequest {
+        var message = Kv__GetViewRequest()
+        kv__get_view_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetViewRequest {
+        var message = Self.blank
+        message.shard = Int32(clamping: self.shard)
+        return message
+    }
+}
+
+/// The first request on a connection, of a client that has a token.
+package struct AuthenticateRequest: GeneratedMessage, Hashable {
+    /// As `shardkv token` printed it.
+    package var token: String
+
+    package init(
+        token: String = ""
+    ) {
+        self.token = token
+    }
+
+    package init(_ message: Kv__AuthenticateRequest) {
+        self.token = String(cString: message.token!)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 7
+        count += self.token.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__AuthenticateRequest {
+        var message = Kv__AuthenticateRequest()
+        kv__authenticate_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__AuthenticateRequest {
+        var message = Self.blank
+        message.token = arena.text(self.token)
+        return message
+    }
+}
+
+/// The server knows the token.
+package struct AuthenticateResponse: GeneratedMessage, Hashable {
+
+    package init(
+    ) {
+    }
+
+    package init(_ message: Kv__AuthenticateResponse) {
+    }
+
+    package var maxEncodedBytes: Int {
+        1
+    }
+
+    @inline(__always)
+    static var blank: Kv__AuthenticateResponse {
+        var message = Kv__AuthenticateResponse()
+        kv__authenticate_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__AuthenticateResponse {
+        Self.blank
+    }
+}
+
+/// Who holds a shard. The view with the greater number is right.
+package struct View: GeneratedMessage, Hashable {
+    package var shard: Int
+    /// 0 = the server knows no view, only what the map wants.
+    package var number: UInt64
+    /// Written and read. The first one is the primary, to which writes go.
+    package var members: [View.Member]
+    /// Written, not read yet.
+    package var joining: [View.Member]
+
+    package init(
+        shard: Int = 0,
+        number: UInt64 = 0,
+        members: [View.Member] = [],
+        joining: [View.Member] = []
+    ) {
+        self.shard = shard
+        self.number = number
+        self.members = members
+        self.joining = joining
+    }
+
+    package init(_ message: Kv__View) {
+        self.shard = Int(clamping: message.shard)
+        self.number = message.epoch
+        self.members = UnsafeBufferPointer(start: message.members, count: message.n_members).map { View.Member($0!.pointee) }
+        self.joining = UnsafeBufferPointer(start: message.joining, count: message.n_joining).map { View.Member($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 36
+        count += 7 * self.members.count
+        for element in self.members { count += element.maxEncodedBytes }
+        count += 7 * self.joining.count
+        for element in self.joining { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__View {
+        var message = Kv__View()
+        kv__view__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__View {
+        var message = Self.blank
+        message.shard = Int32(clamping: self.shard)
+        message.epoch = self.number
+        message.n_members = self.members.count
+        message.members = arena.list(self.members) { element, arena in element.stored(in: &arena) }
+        message.n_joining = self.joining.count
+        message.joining = arena.list(self.joining) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+extension View {
+    package struct Member: GeneratedMessage, Hashable {
+        package var node: String
+        package var address: String
+        package var port: UInt16
+        package var incarnation: UInt64
+
+        package init(
+            node: String = "",
+            address: String = "",
+            port: UInt16 = 0,
+            incarnation: UInt64 = 0
+        ) {
+            self.node = node
+            self.address = address
+            self.port = port
+            self.incarnation = incarnation
+        }
+
+        package init(_ message: Kv__Member) {
+            self.node = String(cString: message.node!)
+            self.address = String(cString: message.address!)
+            self.port = UInt16(clamping: message.port)
+            self.incarnation = message.incarnation
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 31
+            count += self.node.utf8.count
+            count += self.address.utf8.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__Member {
+            var message = Kv__Member()
+            kv__member__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__Member {
+            var message = Self.blank
+            message.node = arena.text(self.node)
+            message.address = arena.text(self.address)
+            message.port = UInt32(clamping: self.port)
+            message.incarnation = self.incarnation
+            return message
+        }
+    }
+}
+
 package struct GetStatusRequest: GeneratedMessage, Hashable {
     /// Ask for `load` too.
     package var withLoad: Bool
+    /// The node whose status is wanted; the recipient asks it. Empty = the recipient.
+    package var node: String
 
     package init(
-        withLoad: Bool = false
+        withLoad: Bool = false,
+        node: String = ""
     ) {
         self.withLoad = withLoad
+        self.node = node
     }
 
     package init(_ message: Kv__GetStatusRequest) {
         self.withLoad = message.with_load != 0
+        self.node = String(cString: message.node!)
     }
 
     package var maxEncodedBytes: Int {
-        3
+        var count = 10
+        count += self.node.utf8.count
+        return count
     }
 
     @inline(__always)
@@ -1616,6 +2066,7 @@ package struct GetStatusRequest: GeneratedMessage, Hashable {
     func cMessage(in arena: inout Arena) -> Kv__GetStatusRequest {
         var message = Self.blank
         message.with_load = self.withLoad ? 1 : 0
+        message.node = arena.text(self.node)
         return message
     }
 }
@@ -1773,105 +2224,6 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.n_memory_parts = self.memoryParts.count
         message.memory_parts = arena.list(self.memoryParts) { element, arena in element.stored(in: &arena) }
         message.memory_budget_bytes = UInt64(clamping: self.memoryBudgetBytes)
-        return message
-    }
-}
-
-/// What all nodes of a cluster share.
-package struct SettingsReport: GeneratedMessage, Hashable {
-    /// The level of writes that name none. Never OF_SERVER.
-    package var durability: DurabilityLevel
-    /// The limits of new writes. Larger keys and values that are stored already stay usable.
-    package var maxKeyBytes: Int
-    package var maxValueBytes: Int
-    /// Of two answers, the one with the greater revision is newer.
-    package var revision: UInt64
-
-    package init(
-        durability: DurabilityLevel = .ofServer,
-        maxKeyBytes: Int = 0,
-        maxValueBytes: Int = 0,
-        revision: UInt64 = 0
-    ) {
-        self.durability = durability
-        self.maxKeyBytes = maxKeyBytes
-        self.maxValueBytes = maxValueBytes
-        self.revision = revision
-    }
-
-    package init(_ message: Kv__Settings) {
-        self.durability = DurabilityLevel(message.durability)
-        self.maxKeyBytes = Int(clamping: message.max_key_bytes)
-        self.maxValueBytes = Int(clamping: message.max_value_bytes)
-        self.revision = message.revision
-    }
-
-    package var maxEncodedBytes: Int {
-        28
-    }
-
-    @inline(__always)
-    static var blank: Kv__Settings {
-        var message = Kv__Settings()
-        kv__settings__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__Settings {
-        var message = Self.blank
-        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
-        message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
-        message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
-        message.revision = self.revision
-        return message
-    }
-}
-
-/// Changes the cluster's settings; a field that is 0 keeps its setting. Any node answers, once the registry has the
-/// change. The other nodes follow within moments. FAILED_PRECONDITION = a node of the cluster cannot meet the settings.
-package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
-    package var durability: DurabilityLevel
-    package var maxKeyBytes: Int
-    package var maxValueBytes: Int
-
-    package init(
-        durability: DurabilityLevel = .ofServer,
-        maxKeyBytes: Int = 0,
-        maxValueBytes: Int = 0
-    ) {
-        self.durability = durability
-        self.maxKeyBytes = maxKeyBytes
-        self.maxValueBytes = maxValueBytes
-    }
-
-    package init(_ message: Kv__ChangeSettingsRequest) {
-        self.durability = DurabilityLevel(message.durability)
-        self.maxKeyBytes = Int(clamping: message.max_key_bytes)
-        self.maxValueBytes = Int(clamping: message.max_value_bytes)
-    }
-
-    package var maxEncodedBytes: Int {
-        18
-    }
-
-    @inline(__always)
-    static var blank: Kv__ChangeSettingsRequest {
-        var message = Kv__ChangeSettingsRequest()
-        kv__change_settings_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ChangeSettingsRequest {
-        var message = Self.blank
-        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
-        message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
-        message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
         return message
     }
 }
@@ -2316,277 +2668,101 @@ package struct ShardStatus: GeneratedMessage, Hashable {
     }
 }
 
-/// The first frame of a server.
-package struct Hello: GeneratedMessage, Hashable {
-    package var serverTimeMilliseconds: UInt64
-    package var protocolVersion: UInt32
-    /// The limits of new writes at this moment. They may change while the connection lasts.
+/// What all nodes of a cluster share.
+package struct SettingsReport: GeneratedMessage, Hashable {
+    /// The level of writes that name none. Never OF_SERVER.
+    package var durability: DurabilityLevel
+    /// The limits of new writes. Larger keys and values that are stored already stay usable.
     package var maxKeyBytes: Int
     package var maxValueBytes: Int
-    /// No frame of this connection is larger, in either direction, however the limits change.
-    package var maxPayloadBytes: Int
-    package var node: String
-    package var serverVersion: String
-    package var mapEpoch: UInt64
-    /// The cluster's identifier. A client that expects another one has the address of a stranger.
-    package var cluster: String
-    /// Tells the processes apart that the node has had.
-    package var process: UInt64
-    /// What another server proves its membership by; see Introduce.
-    package var challenge: [UInt8]
-    /// For servers that start (R12): a hash of the registry's location, and the greatest revision seen there.
-    package var registry: UInt64
-    package var registryRevision: UInt64
+    /// Of two answers, the one with the greater revision is newer.
+    package var revision: UInt64
 
     package init(
-        serverTimeMilliseconds: UInt64 = 0,
-        protocolVersion: UInt32 = 0,
+        durability: DurabilityLevel = .ofServer,
         maxKeyBytes: Int = 0,
         maxValueBytes: Int = 0,
-        maxPayloadBytes: Int = 0,
-        node: String = "",
-        serverVersion: String = "",
-        mapEpoch: UInt64 = 0,
-        cluster: String = "",
-        process: UInt64 = 0,
-        challenge: [UInt8] = [],
-        registry: UInt64 = 0,
-        registryRevision: UInt64 = 0
+        revision: UInt64 = 0
     ) {
-        self.serverTimeMilliseconds = serverTimeMilliseconds
-        self.protocolVersion = protocolVersion
+        self.durability = durability
         self.maxKeyBytes = maxKeyBytes
         self.maxValueBytes = maxValueBytes
-        self.maxPayloadBytes = maxPayloadBytes
-        self.node = node
-        self.serverVersion = serverVersion
-        self.mapEpoch = mapEpoch
-        self.cluster = cluster
-        self.process = process
-        self.challenge = challenge
-        self.registry = registry
-        self.registryRevision = registryRevision
+        self.revision = revision
     }
 
-    package init(_ message: Kv__Hello) {
-        self.serverTimeMilliseconds = message.server_time_ms
-        self.protocolVersion = message.protocol_version
+    package init(_ message: Kv__Settings) {
+        self.durability = DurabilityLevel(message.durability)
         self.maxKeyBytes = Int(clamping: message.max_key_bytes)
         self.maxValueBytes = Int(clamping: message.max_value_bytes)
-        self.maxPayloadBytes = Int(clamping: message.max_payload_bytes)
-        self.node = String(cString: message.node!)
-        self.serverVersion = String(cString: message.server_version!)
-        self.mapEpoch = message.map_epoch
-        self.cluster = String(cString: message.cluster!)
-        self.process = message.process
-        self.challenge = [UInt8](message.challenge.view)
-        self.registry = message.registry
-        self.registryRevision = message.registry_revision
+        self.revision = message.revision
     }
 
     package var maxEncodedBytes: Int {
-        var count = 106
-        count += self.node.utf8.count
-        count += self.serverVersion.utf8.count
-        count += self.cluster.utf8.count
-        count += self.challenge.count
-        return count
+        28
     }
 
     @inline(__always)
-    static var blank: Kv__Hello {
-        var message = Kv__Hello()
-        kv__hello__init(&message)
+    static var blank: Kv__Settings {
+        var message = Kv__Settings()
+        kv__settings__init(&message)
         return message
     }
 
     static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__Hello {
+    func cMessage(in arena: inout Arena) -> Kv__Settings {
         var message = Self.blank
-        message.server_time_ms = self.serverTimeMilliseconds
-        message.protocol_version = self.protocolVersion
+        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
         message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
-        message.max_payload_bytes = UInt32(clamping: self.maxPayloadBytes)
-        message.node = arena.text(self.node)
-        message.server_version = arena.text(self.serverVersion)
-        message.map_epoch = self.mapEpoch
-        message.cluster = arena.text(self.cluster)
-        message.process = self.process
-        message.challenge = self.challenge.viewed
-        message.registry = self.registry
-        message.registry_revision = self.registryRevision
+        message.revision = self.revision
         return message
     }
 }
 
-/// The payload of a RESPONSE whose status is not OK, and of GOAWAY.
-package struct ErrorDetails: GeneratedMessage, Hashable {
-    package var message: String
-    package var serverTimeMilliseconds: UInt64
-    /// Where to go instead: the shard's newest view, as this server knows it.
-    package var view: View?
-    /// With the reason tooOld: the shard takes only calls that began after this time, in milliseconds since 1970.
-    package var callFloorMilliseconds: UInt64
+/// Changes the cluster's settings; a field that is 0 keeps its setting. Any node answers, once the registry has the
+/// change. The other nodes follow within moments. FAILED_PRECONDITION = a node of the cluster cannot meet the settings.
+package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
+    package var durability: DurabilityLevel
+    package var maxKeyBytes: Int
+    package var maxValueBytes: Int
 
     package init(
-        message: String = "",
-        serverTimeMilliseconds: UInt64 = 0,
-        view: View? = nil,
-        callFloorMilliseconds: UInt64 = 0
+        durability: DurabilityLevel = .ofServer,
+        maxKeyBytes: Int = 0,
+        maxValueBytes: Int = 0
     ) {
-        self.message = message
-        self.serverTimeMilliseconds = serverTimeMilliseconds
-        self.view = view
-        self.callFloorMilliseconds = callFloorMilliseconds
+        self.durability = durability
+        self.maxKeyBytes = maxKeyBytes
+        self.maxValueBytes = maxValueBytes
     }
 
-    package init(_ message: Kv__Error) {
-        self.message = String(cString: message.message!)
-        self.serverTimeMilliseconds = message.server_time_ms
-        self.view = message.view == nil ? nil : View(message.view!.pointee)
-        self.callFloorMilliseconds = message.call_floor_ms
+    package init(_ message: Kv__ChangeSettingsRequest) {
+        self.durability = DurabilityLevel(message.durability)
+        self.maxKeyBytes = Int(clamping: message.max_key_bytes)
+        self.maxValueBytes = Int(clamping: message.max_value_bytes)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 34
-        count += self.message.utf8.count
-        count += self.view?.maxEncodedBytes ?? 0
-        return count
+        18
     }
 
     @inline(__always)
-    static var blank: Kv__Error {
-        var message = Kv__Error()
-        kv__error__init(&message)
+    static var blank: Kv__ChangeSettingsRequest {
+        var message = Kv__ChangeSettingsRequest()
+        kv__change_settings_request__init(&message)
         return message
     }
 
     static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__Error {
+    func cMessage(in arena: inout Arena) -> Kv__ChangeSettingsRequest {
         var message = Self.blank
-        message.message = arena.text(self.message)
-        message.server_time_ms = self.serverTimeMilliseconds
-        message.view = self.view?.stored(in: &arena)
-        message.call_floor_ms = self.callFloorMilliseconds
-        return message
-    }
-}
-
-package struct GetShardMapRequest: GeneratedMessage, Hashable {
-
-    package init(
-    ) {
-    }
-
-    package init(_ message: Kv__GetShardMapRequest) {
-    }
-
-    package var maxEncodedBytes: Int {
-        1
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetShardMapRequest {
-        var message = Kv__GetShardMapRequest()
-        kv__get_shard_map_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetShardMapRequest {
-        Self.blank
-    }
-}
-
-package struct GetShardMapResponse: GeneratedMessage, Hashable {
-    /// The map in force at the server, as a shard map's file has it.
-    package var json: [UInt8]
-    /// Its number, which the JSON need not name.
-    package var epoch: UInt64
-    /// The views that the server knows.
-    package var views: [View]
-
-    package init(
-        json: [UInt8] = [],
-        epoch: UInt64 = 0,
-        views: [View] = []
-    ) {
-        self.json = json
-        self.epoch = epoch
-        self.views = views
-    }
-
-    package init(_ message: Kv__GetShardMapResponse) {
-        self.json = [UInt8](message.json.view)
-        self.epoch = message.epoch
-        self.views = UnsafeBufferPointer(start: message.views, count: message.n_views).map { View($0!.pointee) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 24
-        count += self.json.count
-        count += 7 * self.views.count
-        for element in self.views { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetShardMapResponse {
-        var message = Kv__GetShardMapResponse()
-        kv__get_shard_map_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetShardMapResponse {
-        var message = Self.blank
-        message.json = self.json.viewed
-        message.epoch = self.epoch
-        message.n_views = self.views.count
-        message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
-        return message
-    }
-}
-
-package struct GetViewRequest: GeneratedMessage, Hashable {
-    package var shard: Int
-
-    package init(
-        shard: Int = 0
-    ) {
-        self.shard = shard
-    }
-
-    package init(_ message: Kv__GetViewRequest) {
-        self.shard = Int(clamping: message.shard)
-    }
-
-    package var maxEncodedBytes: Int {
-        12
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetViewRequest {
-        var message = Kv__GetViewRequest()
-        kv__get_view_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetViewRequest {
-        var message = Self.blank
-        message.shard = Int32(clamping: self.shard)
+        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
+        message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
+        message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
         return message
     }
 }
@@ -2594,23 +2770,31 @@ package struct GetViewRequest: GeneratedMessage, Hashable {
 /// An operator's word that a node will not come back with what it had of a shard, or that a reported loss is known.
 package struct RecoverRequest: GeneratedMessage, Hashable {
     package var shard: Int
-    /// The node that is lost. Empty = the disks without which the shard's members have started are lost.
+    /// The node that is lost. A request needs this field, without_disks or acknowledged_view.
     package var node: String
     /// False = only tell what would happen.
     package var isConfirmed: Bool
     /// If set, nothing is given up. The shard's primary stops reporting a loss that this view or an earlier one recorded.
     package var acknowledgedView: UInt64
+    /// The disks without which the shard's members have started are lost.
+    package var withoutDisks: Bool
+    /// The node that is to decide; the recipient asks it. Empty = the recipient.
+    package var recipient: String
 
     package init(
         shard: Int = 0,
         without node: String = "",
         isConfirmed: Bool = false,
-        acknowledgedView: UInt64 = 0
+        acknowledgedView: UInt64 = 0,
+        withoutDisks: Bool = false,
+        recipient: String = ""
     ) {
         self.shard = shard
         self.node = node
         self.isConfirmed = isConfirmed
         self.acknowledgedView = acknowledgedView
+        self.withoutDisks = withoutDisks
+        self.recipient = recipient
     }
 
     package init(_ message: Kv__RecoverRequest) {
@@ -2618,11 +2802,14 @@ package struct RecoverRequest: GeneratedMessage, Hashable {
         self.node = String(cString: message.without!)
         self.isConfirmed = message.confirmed != 0
         self.acknowledgedView = message.acknowledged_view
+        self.withoutDisks = message.without_disks != 0
+        self.recipient = String(cString: message.node!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 32
+        var count = 42
         count += self.node.utf8.count
+        count += self.recipient.utf8.count
         return count
     }
 
@@ -2642,6 +2829,8 @@ package struct RecoverRequest: GeneratedMessage, Hashable {
         message.without = arena.text(self.node)
         message.confirmed = self.isConfirmed ? 1 : 0
         message.acknowledged_view = self.acknowledgedView
+        message.without_disks = self.withoutDisks ? 1 : 0
+        message.node = arena.text(self.recipient)
         return message
     }
 }
@@ -2689,52 +2878,54 @@ package struct RecoverResponse: GeneratedMessage, Hashable {
     }
 }
 
-/// The first request on a connection, of a client that has a token.
-package struct AuthenticateRequest: GeneratedMessage, Hashable {
-    /// As `shardkv token` printed it.
-    package var token: String
+/// Asks a shard's primary to give only versions above this one from now on, as a restore must. It answers notReady until
+/// the shard has a view that does.
+package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
+    package var shard: Int
+    package var above: Version
 
     package init(
-        token: String = ""
+        shard: Int = 0,
+        above: Version = .none
     ) {
-        self.token = token
+        self.shard = shard
+        self.above = above
     }
 
-    package init(_ message: Kv__AuthenticateRequest) {
-        self.token = String(cString: message.token!)
+    package init(_ message: Kv__RaiseVersionsRequest) {
+        self.shard = Int(clamping: message.shard)
+        self.above = Version(rawValue: message.above)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 7
-        count += self.token.utf8.count
-        return count
+        22
     }
 
     @inline(__always)
-    static var blank: Kv__AuthenticateRequest {
-        var message = Kv__AuthenticateRequest()
-        kv__authenticate_request__init(&message)
+    static var blank: Kv__RaiseVersionsRequest {
+        var message = Kv__RaiseVersionsRequest()
+        kv__raise_versions_request__init(&message)
         return message
     }
 
     static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__AuthenticateRequest {
+    func cMessage(in arena: inout Arena) -> Kv__RaiseVersionsRequest {
         var message = Self.blank
-        message.token = arena.text(self.token)
+        message.shard = Int32(clamping: self.shard)
+        message.above = self.above.rawValue
         return message
     }
 }
 
-/// The server knows the token.
-package struct AuthenticateResponse: GeneratedMessage, Hashable {
+package struct RaiseVersionsResponse: GeneratedMessage, Hashable {
 
     package init(
     ) {
     }
 
-    package init(_ message: Kv__AuthenticateResponse) {
+    package init(_ message: Kv__RaiseVersionsResponse) {
     }
 
     package var maxEncodedBytes: Int {
@@ -2742,131 +2933,17 @@ package struct AuthenticateResponse: GeneratedMessage, Hashable {
     }
 
     @inline(__always)
-    static var blank: Kv__AuthenticateResponse {
-        var message = Kv__AuthenticateResponse()
-        kv__authenticate_response__init(&message)
+    static var blank: Kv__RaiseVersionsResponse {
+        var message = Kv__RaiseVersionsResponse()
+        kv__raise_versions_response__init(&message)
         return message
     }
 
     static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__AuthenticateResponse {
+    func cMessage(in arena: inout Arena) -> Kv__RaiseVersionsResponse {
         Self.blank
-    }
-}
-
-/// Who holds a shard. The view with the greater number is right.
-package struct View: GeneratedMessage, Hashable {
-    package var shard: Int
-    /// 0 = the server knows no view, only what the map wants.
-    package var number: UInt64
-    /// Written and read. The first one is the primary, to which writes go.
-    package var members: [View.Member]
-    /// Written, not read yet.
-    package var joining: [View.Member]
-
-    package init(
-        shard: Int = 0,
-        number: UInt64 = 0,
-        members: [View.Member] = [],
-        joining: [View.Member] = []
-    ) {
-        self.shard = shard
-        self.number = number
-        self.members = members
-        self.joining = joining
-    }
-
-    package init(_ message: Kv__View) {
-        self.shard = Int(clamping: message.shard)
-        self.number = message.epoch
-        self.members = UnsafeBufferPointer(start: message.members, count: message.n_members).map { View.Member($0!.pointee) }
-        self.joining = UnsafeBufferPointer(start: message.joining, count: message.n_joining).map { View.Member($0!.pointee) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 36
-        count += 7 * self.members.count
-        for element in self.members { count += element.maxEncodedBytes }
-        count += 7 * self.joining.count
-        for element in self.joining { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__View {
-        var message = Kv__View()
-        kv__view__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__View {
-        var message = Self.blank
-        message.shard = Int32(clamping: self.shard)
-        message.epoch = self.number
-        message.n_members = self.members.count
-        message.members = arena.list(self.members) { element, arena in element.stored(in: &arena) }
-        message.n_joining = self.joining.count
-        message.joining = arena.list(self.joining) { element, arena in element.stored(in: &arena) }
-        return message
-    }
-}
-
-extension View {
-    package struct Member: GeneratedMessage, Hashable {
-        package var node: String
-        package var address: String
-        package var port: UInt16
-        package var incarnation: UInt64
-
-        package init(
-            node: String = "",
-            address: String = "",
-            port: UInt16 = 0,
-            incarnation: UInt64 = 0
-        ) {
-            self.node = node
-            self.address = address
-            self.port = port
-            self.incarnation = incarnation
-        }
-
-        package init(_ message: Kv__Member) {
-            self.node = String(cString: message.node!)
-            self.address = String(cString: message.address!)
-            self.port = UInt16(clamping: message.port)
-            self.incarnation = message.incarnation
-        }
-
-        package var maxEncodedBytes: Int {
-            var count = 31
-            count += self.node.utf8.count
-            count += self.address.utf8.count
-            return count
-        }
-
-        @inline(__always)
-        static var blank: Kv__Member {
-            var message = Kv__Member()
-            kv__member__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__Member {
-            var message = Self.blank
-            message.node = arena.text(self.node)
-            message.address = arena.text(self.address)
-            message.port = UInt32(clamping: self.port)
-            message.incarnation = self.incarnation
-            return message
-        }
     }
 }
 

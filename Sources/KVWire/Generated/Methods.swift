@@ -1,4 +1,4 @@
-// Generated from proto/kv.proto by scripts/generate-proto.sh. Do not edit.
+// Generated from proto/ by scripts/generate-proto.sh. Do not edit.
 // swift-format-ignore-file
 
 extension Method {
@@ -10,20 +10,6 @@ extension Method {
     @inlinable public static var delete: Method { Method(rawValue: 0x0002) }
     /// `kv.Kv.GetShardContents`.
     @inlinable public static var getShardContents: Method { Method(rawValue: 0x0003) }
-    /// `kv.Kv.GetStatus`.
-    @inlinable public static var getStatus: Method { Method(rawValue: 0x0004) }
-    /// `kv.Kv.GetShardMap`.
-    @inlinable public static var getShardMap: Method { Method(rawValue: 0x0005) }
-    /// `kv.Kv.GetView`.
-    @inlinable public static var getView: Method { Method(rawValue: 0x0006) }
-    /// `kv.Kv.Recover`.
-    @inlinable public static var recover: Method { Method(rawValue: 0x0007) }
-    /// `kv.Kv.Authenticate`.
-    @inlinable public static var authenticate: Method { Method(rawValue: 0x0008) }
-    /// `kv.Kv.ReplicateSet`.
-    @inlinable public static var replicateSet: Method { Method(rawValue: 0x0009) }
-    /// `kv.Kv.RaiseVersions`.
-    @inlinable public static var raiseVersions: Method { Method(rawValue: 0x000A) }
     /// `kv.Kv.Increment`.
     @inlinable public static var increment: Method { Method(rawValue: 0x000B) }
     /// `kv.Kv.Touch`.
@@ -36,7 +22,21 @@ extension Method {
     @inlinable public static var scan: Method { Method(rawValue: 0x000F) }
     /// `kv.Kv.Watch`.
     @inlinable public static var watch: Method { Method(rawValue: 0x0010) }
-    /// `kv.Kv.ChangeSettings`.
+    /// `kv.Kv.GetShardMap`.
+    @inlinable public static var getShardMap: Method { Method(rawValue: 0x0005) }
+    /// `kv.Kv.GetView`.
+    @inlinable public static var getView: Method { Method(rawValue: 0x0006) }
+    /// `kv.Kv.Authenticate`.
+    @inlinable public static var authenticate: Method { Method(rawValue: 0x0008) }
+    /// `kv.Kv.ReplicateSet`.
+    @inlinable public static var replicateSet: Method { Method(rawValue: 0x0009) }
+    /// `kv.Admin.GetStatus`.
+    @inlinable public static var getStatus: Method { Method(rawValue: 0x0004) }
+    /// `kv.Admin.Recover`.
+    @inlinable public static var recover: Method { Method(rawValue: 0x0007) }
+    /// `kv.Admin.RaiseVersions`.
+    @inlinable public static var raiseVersions: Method { Method(rawValue: 0x000A) }
+    /// `kv.Admin.ChangeSettings`.
     @inlinable public static var changeSettings: Method { Method(rawValue: 0x0011) }
     /// `kv.Peer.Introduce`.
     @inlinable public static var introduce: Method { Method(rawValue: 0x0100) }
@@ -52,6 +52,35 @@ extension Method {
     @inlinable public static var getPositions: Method { Method(rawValue: 0x0105) }
     /// `kv.Peer.GetCommits`.
     @inlinable public static var getCommits: Method { Method(rawValue: 0x0106) }
+
+    /// Every method with its full name, in the order of their numbers.
+    package static let all: [(method: Method, name: String)] = [
+        (.get, "kv.Kv.Get"),
+        (.set, "kv.Kv.Set"),
+        (.delete, "kv.Kv.Delete"),
+        (.getShardContents, "kv.Kv.GetShardContents"),
+        (.getStatus, "kv.Admin.GetStatus"),
+        (.getShardMap, "kv.Kv.GetShardMap"),
+        (.getView, "kv.Kv.GetView"),
+        (.recover, "kv.Admin.Recover"),
+        (.authenticate, "kv.Kv.Authenticate"),
+        (.replicateSet, "kv.Kv.ReplicateSet"),
+        (.raiseVersions, "kv.Admin.RaiseVersions"),
+        (.increment, "kv.Kv.Increment"),
+        (.touch, "kv.Kv.Touch"),
+        (.transact, "kv.Kv.Transact"),
+        (.lock, "kv.Kv.Lock"),
+        (.scan, "kv.Kv.Scan"),
+        (.watch, "kv.Kv.Watch"),
+        (.changeSettings, "kv.Admin.ChangeSettings"),
+        (.introduce, "kv.Peer.Introduce"),
+        (.heartbeat, "kv.Peer.Heartbeat"),
+        (.store, "kv.Peer.Store"),
+        (.gather, "kv.Peer.Gather"),
+        (.passOn, "kv.Peer.PassOn"),
+        (.getPositions, "kv.Peer.GetPositions"),
+        (.getCommits, "kv.Peer.GetCommits"),
+    ]
 }
 
 extension GetRequest: RequestMessage {
@@ -72,36 +101,6 @@ extension DeleteRequest: RequestMessage {
 extension GetShardContentsRequest: RequestMessage {
     package typealias Response = GetShardContentsResponse
     package static var method: Method { .getShardContents }
-}
-
-extension GetStatusRequest: RequestMessage {
-    package typealias Response = GetStatusResponse
-    package static var method: Method { .getStatus }
-}
-
-extension GetShardMapRequest: RequestMessage {
-    package typealias Response = GetShardMapResponse
-    package static var method: Method { .getShardMap }
-}
-
-extension GetViewRequest: RequestMessage {
-    package typealias Response = View
-    package static var method: Method { .getView }
-}
-
-extension RecoverRequest: RequestMessage {
-    package typealias Response = RecoverResponse
-    package static var method: Method { .recover }
-}
-
-extension AuthenticateRequest: RequestMessage {
-    package typealias Response = AuthenticateResponse
-    package static var method: Method { .authenticate }
-}
-
-extension RaiseVersionsRequest: RequestMessage {
-    package typealias Response = RaiseVersionsResponse
-    package static var method: Method { .raiseVersions }
 }
 
 extension IncrementRequest: RequestMessage {
@@ -132,6 +131,36 @@ extension ScanRequest: RequestMessage {
 extension WatchRequest: RequestMessage {
     package typealias Response = WatchResponse
     package static var method: Method { .watch }
+}
+
+extension GetShardMapRequest: RequestMessage {
+    package typealias Response = GetShardMapResponse
+    package static var method: Method { .getShardMap }
+}
+
+extension GetViewRequest: RequestMessage {
+    package typealias Response = View
+    package static var method: Method { .getView }
+}
+
+extension AuthenticateRequest: RequestMessage {
+    package typealias Response = AuthenticateResponse
+    package static var method: Method { .authenticate }
+}
+
+extension GetStatusRequest: RequestMessage {
+    package typealias Response = GetStatusResponse
+    package static var method: Method { .getStatus }
+}
+
+extension RecoverRequest: RequestMessage {
+    package typealias Response = RecoverResponse
+    package static var method: Method { .recover }
+}
+
+extension RaiseVersionsRequest: RequestMessage {
+    package typealias Response = RaiseVersionsResponse
+    package static var method: Method { .raiseVersions }
 }
 
 extension ChangeSettingsRequest: RequestMessage {

@@ -228,7 +228,9 @@ struct RecoverCommand: AsyncParsableCommand {
         _ shard: Int,
         isConfirmed: Bool
     ) async throws(CommandFailure) -> [(node: String, answer: RecoverResponse)] {
-        try await send(RecoverRequest(shard: shard, without: without ?? "", isConfirmed: isConfirmed), names, servers)
+        var request = RecoverRequest(shard: shard, without: without ?? "", isConfirmed: isConfirmed)
+        request.withoutDisks = without == nil
+        return try await send(request, names, servers)
     }
 
     /// Leaves out the nodes that do not answer.

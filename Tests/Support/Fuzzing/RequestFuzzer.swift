@@ -91,9 +91,14 @@ package struct RequestFuzzer: Sendable {
 
     nonisolated(unsafe) private static let inputs: [Method: UnsafePointer<ProtobufCMessageDescriptor>] = {
         var inputs: [Method: UnsafePointer<ProtobufCMessageDescriptor>] = [:]
-        for (number, service) in [kv_service_descriptor(), kv_peer_service_descriptor()].enumerated() {
-            for place in 0..<Int(service!.pointee.n_methods) {
-                inputs[Method(rawValue: UInt16(number << 8 | place))] = service!.pointee.methods[place].input
+        for case let service? in [kv_service_descriptor(), kv_admin_service_descriptor(), kv_peer_service_descriptor()]
+        {
+            for described in UnsafeBufferPointer(start: service.pointee.methods, count: Int(service.pointee.n_methods))
+            {
+                let name = String(cString: service.pointee.name) + "." + String(cString: described.name)
+                if let method = Method.all.first(where: { $0.name == name })?.method {
+                    inputs[method] = described.input
+                }
             }
         }
         return inputs

@@ -96,13 +96,13 @@ struct MethodTests {
     @Test func numbersFollowTheServicesInKvProto() {
         let expected: [(Method, String)] = [
             (.get, "kv.Kv.Get"), (.set, "kv.Kv.Set"), (.delete, "kv.Kv.Delete"),
-            (.getShardContents, "kv.Kv.GetShardContents"), (.getStatus, "kv.Kv.GetStatus"),
+            (.getShardContents, "kv.Kv.GetShardContents"), (.getStatus, "kv.Admin.GetStatus"),
             (.getShardMap, "kv.Kv.GetShardMap"),
-            (.getView, "kv.Kv.GetView"), (.recover, "kv.Kv.Recover"), (.authenticate, "kv.Kv.Authenticate"),
-            (.replicateSet, "kv.Kv.ReplicateSet"), (.raiseVersions, "kv.Kv.RaiseVersions"),
+            (.getView, "kv.Kv.GetView"), (.recover, "kv.Admin.Recover"), (.authenticate, "kv.Kv.Authenticate"),
+            (.replicateSet, "kv.Kv.ReplicateSet"), (.raiseVersions, "kv.Admin.RaiseVersions"),
             (.increment, "kv.Kv.Increment"), (.touch, "kv.Kv.Touch"), (.transact, "kv.Kv.Transact"),
             (.lock, "kv.Kv.Lock"), (.scan, "kv.Kv.Scan"), (.watch, "kv.Kv.Watch"),
-            (.changeSettings, "kv.Kv.ChangeSettings"),
+            (.changeSettings, "kv.Admin.ChangeSettings"),
             (.introduce, "kv.Peer.Introduce"), (.heartbeat, "kv.Peer.Heartbeat"), (.store, "kv.Peer.Store"),
             (.gather, "kv.Peer.Gather"), (.passOn, "kv.Peer.PassOn"),
             (.getPositions, "kv.Peer.GetPositions"),

@@ -4,28 +4,28 @@ import re
 from pathlib import Path
 from struct import Struct
 
-SCHEMA_FILE = Path(__file__).parents[2] / "kv.proto"
+SCHEMA_FILES = [Path(__file__).parents[2] / f"{name}.proto" for name in ("kv", "admin", "peer")]
 FRAME_TYPES = {"HELLO": 1, "REQUEST": 2, "RESPONSE": 3, "CANCEL": 4, "PING": 5, "GOAWAY": 6}
 
 
 class Schema:
-    """The messages, enums and methods of kv.proto. A type within a message is called Outer.Inner."""
+    """The messages, enums and methods of the .proto files. A type within a message is called Outer.Inner."""
 
     STATEMENT = re.compile(
         r"reserved [^;]*;"
         r"|(?P<block>message|enum|service|oneof) (?P<name>\w+) \{"
-        r"|rpc (?P<method>\w+)\((?P<request>\w+)\) returns \((?P<response>\w+)\);"
-        r"|(?P<many>repeated )?(?P<kind>[\w.]+) (?P<field>\w+) = (?P<number>\d+);"
+        r"|rpc (?P<method>\w+)\((?P<request>\w+)\) returns \((?P<response>\w+)\); // (?P<code>0x\w+)"
+        r"|(?P<many>repeated )?(?P<kind>[\w.]+) (?P<field>\w+) = (?P<number>\d+)( \[.*\])?;"
         r"|(?P<value>\w+) = (?P<value_number>\d+);"
         r"|\}"
     )
 
     def __init__(self, text):
-        self.messages, self.enums, self.methods, self.services = {}, {}, {}, []
+        self.messages, self.enums, self.methods = {}, {}, {}
         self.choices = set()
         """The fields of a oneof, as (message, name). They are written also when they have the default value."""
         within, is_in_oneof = [], False
-        for found in self.STATEMENT.finditer(re.sub(r"//[^\n]*", "", text)):
+        for found in self.STATEMENT.finditer(re.sub(r"//(?! 0x)[^\n]*", "", text)):
             outer = ".".join(within)
             if found["block"] == "oneof" or (is_in_oneof and found[0] == "}"):
                 is_in_oneof = not is_in_oneof
@@ -33,8 +33,7 @@ class Schema:
                 within.append(found["name"])
                 self._begin(found["block"], ".".join(within))
             elif found["method"]:
-                place = sum(name.startswith(f"kv.{outer}.") for name in self.methods)
-                number = self.services.index(outer) << 8 | place
+                number = int(found["code"], 16)
                 self.methods[f"kv.{outer}.{found['method']}"] = (number, found["request"], found["response"])
             elif found["field"]:
                 inner = f"{outer}.{found['kind']}"
@@ -52,8 +51,6 @@ class Schema:
             self.messages[name] = []
         elif block == "enum":
             self.enums[name] = {}
-        else:
-            self.services.append(name)
 
     def encode(self, message, fields):
         """Fields in ascending order, defaults left out, as every protobuf library writes them."""
@@ -113,4 +110,4 @@ def header(length, frame_type, flags=0, code=0, request_id=0, auxiliary=0):
     return Struct("<IBBHII").pack(length, frame_type, flags, code, request_id, auxiliary)
 
 
-SCHEMA = Schema(SCHEMA_FILE.read_text())
+SCHEMA = Schema("".join(file.read_text() for file in SCHEMA_FILES))

@@ -122,11 +122,11 @@ def write_frames():
     yield response("replicate: taken", method, {"taken": True})
     yield response("replicate: declined", method, {})
     yield response("replicate: declined as durable", method, {"durable": True})
-    method = "kv.Kv.ChangeSettings"
+    method = "kv.Admin.ChangeSettings"
     settings = {"durability": "LOGGED", "max_key_bytes": 1024, "max_value_bytes": 1 << 20}
     yield request("change settings", method, settings)
     yield response("change settings", method, {**settings, "revision": "7"})
-    method = "kv.Kv.RaiseVersions"
+    method = "kv.Admin.RaiseVersions"
     yield request("raise versions", method, {"shard": 3, "above": VERSION})
     yield response("raise versions", method, {})
 
@@ -187,7 +187,7 @@ def other_frames():
     for_servers = {"horizon": VERSION, "digests": ["1", MAX_U64], "calls": "00ff", "wall_ms": NOW}
     tombstone = {"key": "00", "version": VERSION, "deleted": True}
     yield response("contents: for a server", method, {"values": [tombstone], **for_servers})
-    method = "kv.Kv.GetStatus"
+    method = "kv.Admin.GetStatus"
     yield request("status", method, {})
     view = {"epoch": "7", "members": VIEW["members"], "joining": VIEW["joining"]}
     shards = [
@@ -234,7 +234,7 @@ def other_frames():
     yield request("view", method, {"shard": 3})
     yield response("view", method, VIEW)
     yield response("view: none yet", method, {"shard": 3, "members": VIEW["members"]})
-    method = "kv.Kv.Recover"
+    method = "kv.Admin.Recover"
     yield request("recover", method, {"shard": 3, "without": "n2", "confirmed": True})
     yield response("recover", method, {"message": "done", "applies": True})
     method = "kv.Kv.Authenticate"
