@@ -28,7 +28,7 @@ def encode(fields: dict[int, Any]) -> bytes:
 
 def decode(message: bytes) -> dict[int, Any]:
     """The fields by number: a message without fields keeps them all as unknown ones."""
-    parsed = messages().GetStatusRequest.FromString(message)
+    parsed = messages().GetShardMapRequest.FromString(message)
     # protobuf is there only once the messages are.
     from google.protobuf.unknown_fields import UnknownFieldSet
 

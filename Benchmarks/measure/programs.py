@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import importlib.util
+import importlib
 import os
 import shutil
 import sys
 import tempfile
 from functools import cache
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 from harness import ROOT, TOOLS, HarnessError, call, install
@@ -84,10 +85,9 @@ def messages() -> Any:
     except ImportError:
         sys.modules.pop("google", None)
         sys.path.insert(0, str(python_package("protobuf", "protobuf>=4.21")))
-    source = importlib.util.spec_from_file_location("kv_pb2", ROOT / "clients/python/src/shardkv/kv_pb2.py")
-    module = importlib.util.module_from_spec(source)
-    source.loader.exec_module(module)
-    return module
+    sys.modules["shardkv_messages"] = package = ModuleType("shardkv_messages")
+    package.__path__ = [str(ROOT / "clients/python/src/shardkv")]
+    return importlib.import_module("shardkv_messages.kv_pb2")
 
 
 @cache

@@ -13,6 +13,7 @@ import pytest
 from harness import Cluster, HarnessError, eventually
 
 from shardkv import StatusCode
+from shardkv import admin_pb2 as admin
 from shardkv import kv_pb2 as kv
 from shardkv.frames import PREFACE, Frame, FrameParser, FrameType, Method
 
@@ -23,7 +24,7 @@ CALLS: dict[type, tuple[Method, Any]] = {
     kv.SetRequest: (Method.SET, kv.SetResponse),
     kv.DeleteRequest: (Method.DELETE, kv.DeleteResponse),
     kv.TransactRequest: (Method.TRANSACT, kv.WriteResponse),
-    kv.GetStatusRequest: (Method.GET_STATUS, kv.GetStatusResponse),
+    admin.GetStatusRequest: (Method.GET_STATUS, admin.GetStatusResponse),
 }
 PIPELINED = 100
 
@@ -129,10 +130,10 @@ def transaction(*steps: kv.IncrementRequest | kv.SetRequest) -> kv.TransactReque
     return kv.TransactRequest(then=[kv.TransactRequest.Operation(**field) for field in fields])
 
 
-def shard_at(cluster: Cluster, name: str, shard: int = 1) -> kv.ShardStatus:
+def shard_at(cluster: Cluster, name: str, shard: int = 1) -> admin.ShardStatus:
     """What one node says about a shard."""
-    shards = call(cluster, name, kv.GetStatusRequest(), 10).shards
-    return next((each for each in shards if each.shard == shard), kv.ShardStatus())
+    shards = call(cluster, name, admin.GetStatusRequest(), 10).shards
+    return next((each for each in shards if each.shard == shard), admin.ShardStatus())
 
 
 def members_at(cluster: Cluster, name: str, shard: int = 1) -> list[str]:
@@ -158,7 +159,7 @@ def restart_all(cluster: Cluster) -> None:
 
 def wait_until_listening(cluster: Cluster, *names: str) -> None:
     for name in names:
-        eventually(f"{name} answers", lambda name=name: call(cluster, name, kv.GetStatusRequest()))
+        eventually(f"{name} answers", lambda name=name: call(cluster, name, admin.GetStatusRequest()))
 
 
 def expect_unavailable(cluster: Cluster, names: Sequence[str], key: bytes, seconds: float) -> None:

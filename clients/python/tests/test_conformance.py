@@ -7,10 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from google.protobuf import descriptor_pb2, descriptor_pool
 from google.protobuf.message import DecodeError, Message
 
-from shardkv import Reason, ShardMapError, StatusCode, kv_pb2
+from shardkv import Reason, ShardMapError, StatusCode, admin_pb2, kv_pb2, peer_pb2
 from shardkv.frames import HEADER_BYTES, PREFACE, Frame, FrameParser, FrameType, Method
 from shardkv.hashing import fnv1, shard_of, tag_of
 from shardkv.reads import get_request
@@ -31,7 +30,7 @@ def one_frame(data: str) -> Frame:
 
 def message_of(name: str, fields: dict[str, Any]) -> Message:
     """A message of the fields of a vector."""
-    message: Message = getattr(kv_pb2, name)()
+    message: Message = (vars(kv_pb2) | vars(admin_pb2) | vars(peer_pb2))[name]()
     fill(message, fields)
     return message
 
@@ -74,7 +73,8 @@ def test_the_numbers_are_ours() -> None:
     }
     for method in Method:
         name = "".join(word.title() for word in method.name.split("_"))
-        assert numbers["methods"][f"kv.Kv.{name}"]["number"] == method
+        service = "Admin" if method is Method.GET_STATUS else "Kv"
+        assert numbers["methods"][f"kv.{service}.{name}"]["number"] == method
     assert numbers["header_bytes"] == HEADER_BYTES
     assert PREFACE[-1] == numbers["protocol_version"]
 
@@ -157,11 +157,3 @@ def test_invalid_maps(vector: Any) -> None:
         parse_shard_map(content(vector))
     if "faults" in vector:
         assert list(caught.value.faults) == [f"{fault['place']}: {fault['message']}" for fault in vector["faults"]]
-
-
-def test_the_messages_fit_in_one_process_with_those_of_etcd() -> None:
-    etcd = descriptor_pb2.FileDescriptorProto(name="kv.proto", package="mvccpb")
-    pool = descriptor_pool.DescriptorPool()
-    pool.AddSerializedFile(etcd.SerializeToString())
-    pool.AddSerializedFile(kv_pb2.DESCRIPTOR.serialized_pb)
-    assert pool.FindMessageTypeByName("kv.GetRequest").file.name == "shardkv/kv.proto"

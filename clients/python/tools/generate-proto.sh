@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Remakes src/shardkv/kv_pb2.py of proto/kv.proto with protoc.
+# Remakes src/shardkv/*_pb2.py from proto/*.proto with protoc.
 #
-#   tools/generate-proto.sh           writes it
+#   tools/generate-proto.sh           writes them
 #   tools/generate-proto.sh --check   changes nothing; fails if what is committed differs
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
@@ -15,12 +15,21 @@ command -v protoc >/dev/null || {
 }
 output=$(mktemp -d)
 trap 'rm -rf "$output"' EXIT
-# Under the package's own name: one process may hold only one file that is called kv.proto.
-protoc --proto_path=shardkv=../../proto --python_out="$output" --pyi_out="$output" shardkv/kv.proto
+for name in kv admin peer; do
+    protoc --proto_path=../../proto --python_out="$output" --pyi_out="$output" "$name.proto"
+    # Of protoc's module only the imports and the descriptor remain; src/shardkv/descriptors.py says why.
+    module=$output/${name}_pb2.py
+    code=$(sed -nE -e 's/^import ([a-z]+_pb2) .*/from . import \1/p' \
+        -e 's/^DESCRIPTOR = .*\.AddSerializedFile\(/descriptors.define(globals(), /p' "$module")
+    printf '%s\n' "# Generated from proto/$name.proto by tools/generate-proto.sh. DO NOT EDIT!" \
+        "from . import descriptors" "$code" >"$module"
+    sed -i -E 's/^import [a-z]+_pb2 /from . &/' "${module}i"
+done
 
-if [ "${1:-}" = "--check" ]; then
-    diff -u src/shardkv/kv_pb2.py "$output/shardkv/kv_pb2.py" && diff -u src/shardkv/kv_pb2.pyi "$output/shardkv/kv_pb2.pyi" && exit 0
-    echo "error: kv_pb2 is not what proto/kv.proto generates; run clients/python/tools/generate-proto.sh" >&2
-    exit 1
-fi
-mv "$output"/shardkv/kv_pb2.py* src/shardkv/
+for file in "$output"/*; do
+    if [ "${1:-}" != "--check" ]; then
+        mv "$file" src/shardkv/
+    elif ! diff -u "src/shardkv/${file##*/}" "$file"; then
+        fail "${file##*/} is out of date; run clients/python/tools/generate-proto.sh"
+    fi
+done

@@ -168,7 +168,8 @@ class Calls:
         self, key: Key, ttl: Duration | None, *, durability: Durability | None = None, timeout: Duration | None = None
     ) -> bytes | None:
         """Does what `touch` does. Returns the value, of at most 1 MiB; None = there is none."""
-        request = kv_pb2.TouchRequest(key=arguments.key(key), ttl_ms=arguments.ttl_ms(ttl), with_value=True)
+        request = Do.touch(key, ttl).request
+        request.with_value = True
         return await self._do(Operation(request, value_in), durability, timeout)
 
     async def increment(

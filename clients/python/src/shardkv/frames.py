@@ -26,7 +26,7 @@ class FrameType(enum.IntEnum):
 
 
 class Method(enum.IntEnum):
-    """The methods that a client calls: service << 8 | place in the service."""
+    """The methods that a client calls, with the numbers that the .proto files give them."""
 
     GET = 0x0000
     SET = 0x0001

@@ -129,7 +129,8 @@ class Do:
         key: Key, ttl: Duration | None, *, if_version: int | Omitted = OMITTED, if_value: Value | Omitted = OMITTED
     ) -> Operation[bool]:
         condition = _condition(if_version, if_value)
-        request = kv_pb2.TouchRequest(key=arguments.key(key), ttl_ms=arguments.ttl_ms(ttl), condition=condition)
+        name, ttl_ms = arguments.key(key), arguments.ttl_ms(ttl)
+        request = kv_pb2.TouchRequest(key=name, ttl_ms=ttl_ms, persist=ttl_ms == 0, condition=condition)
         return Operation(request, _has_changed_a_value)
 
     @staticmethod
@@ -140,6 +141,7 @@ class Do:
         request = kv_pb2.IncrementRequest(
             key=arguments.key(key),
             amount=arguments.integer("by", by),
+            zero_allowed=by == 0,
             ttl_ms=arguments.ttl_ms(ttl),
             limit=None if limit is None else arguments.integer("limit", limit),
         )

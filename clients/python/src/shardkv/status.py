@@ -47,6 +47,8 @@ class Reason(enum.IntEnum):
     STALE_PAGE = 12
     REFUSED = 13
     STRANGER = 14
+    WRONG_CLOCK = 15
+    ID_REUSED = 16
 
     @classmethod
     def _missing_(cls, value: object) -> Reason:

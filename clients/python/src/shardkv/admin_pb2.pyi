@@ -1,0 +1,234 @@
+from . import kv_pb2 as _kv_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+ABSENT: ShardState
+DESCRIPTOR: _descriptor.FileDescriptor
+JOINING: ShardState
+LEAVING: ShardState
+SERVING: ShardState
+WAITING: ShardState
+
+class ChangeSettingsRequest(_message.Message):
+    __slots__ = ["durability", "max_key_bytes", "max_value_bytes"]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    durability: _kv_pb2.Durability
+    max_key_bytes: int
+    max_value_bytes: int
+    def __init__(self, durability: _Optional[_Union[_kv_pb2.Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ...) -> None: ...
+
+class ConnectionUsage(_message.Message):
+    __slots__ = ["bytes", "count", "ended_for_memory", "limit", "limit_bytes", "reserved", "turned_away"]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    ENDED_FOR_MEMORY_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    RESERVED_FIELD_NUMBER: _ClassVar[int]
+    TURNED_AWAY_FIELD_NUMBER: _ClassVar[int]
+    bytes: int
+    count: int
+    ended_for_memory: int
+    limit: int
+    limit_bytes: int
+    reserved: int
+    turned_away: int
+    def __init__(self, count: _Optional[int] = ..., limit: _Optional[int] = ..., reserved: _Optional[int] = ..., bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., ended_for_memory: _Optional[int] = ..., turned_away: _Optional[int] = ...) -> None: ...
+
+class GetStatusRequest(_message.Message):
+    __slots__ = ["node", "with_load"]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    WITH_LOAD_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    with_load: bool
+    def __init__(self, with_load: bool = ..., node: _Optional[str] = ...) -> None: ...
+
+class GetStatusResponse(_message.Message):
+    __slots__ = ["cluster", "connections", "draining", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "settings", "shards", "uptime_ms"]
+    CLUSTER_FIELD_NUMBER: _ClassVar[int]
+    CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
+    DRAINING_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
+    MAP_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    MAP_ERROR_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BUDGET_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_PARTS_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    NUM_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    PEERS_FIELD_NUMBER: _ClassVar[int]
+    PROBLEMS_FIELD_NUMBER: _ClassVar[int]
+    REGISTRY_FIELD_NUMBER: _ClassVar[int]
+    SERVER_VERSION_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    UPTIME_MS_FIELD_NUMBER: _ClassVar[int]
+    cluster: str
+    connections: ConnectionUsage
+    draining: bool
+    load: _containers.RepeatedCompositeFieldContainer[LoadSample]
+    map_epoch: int
+    map_error: str
+    memory_budget_bytes: int
+    memory_bytes: int
+    memory_limit_bytes: int
+    memory_parts: _containers.RepeatedCompositeFieldContainer[MemoryPart]
+    node: str
+    num_shards: int
+    peers: _containers.RepeatedCompositeFieldContainer[PeerStatus]
+    problems: _containers.RepeatedCompositeFieldContainer[ProblemReport]
+    registry: str
+    server_version: str
+    settings: Settings
+    shards: _containers.RepeatedCompositeFieldContainer[ShardStatus]
+    uptime_ms: int
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ...) -> None: ...
+
+class LoadSample(_message.Message):
+    __slots__ = ["age_ms", "duration_ms", "median_microseconds", "memory_bytes", "p99_microseconds", "requests"]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    DURATION_MS_FIELD_NUMBER: _ClassVar[int]
+    MEDIAN_MICROSECONDS_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    P99_MICROSECONDS_FIELD_NUMBER: _ClassVar[int]
+    REQUESTS_FIELD_NUMBER: _ClassVar[int]
+    age_ms: int
+    duration_ms: int
+    median_microseconds: int
+    memory_bytes: int
+    p99_microseconds: int
+    requests: int
+    def __init__(self, age_ms: _Optional[int] = ..., duration_ms: _Optional[int] = ..., requests: _Optional[int] = ..., median_microseconds: _Optional[int] = ..., p99_microseconds: _Optional[int] = ..., memory_bytes: _Optional[int] = ...) -> None: ...
+
+class MemoryPart(_message.Message):
+    __slots__ = ["bytes", "name"]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    bytes: int
+    name: str
+    def __init__(self, name: _Optional[str] = ..., bytes: _Optional[int] = ...) -> None: ...
+
+class PeerStatus(_message.Message):
+    __slots__ = ["down", "ended", "heard", "lost", "node", "reached", "unstable"]
+    DOWN_FIELD_NUMBER: _ClassVar[int]
+    ENDED_FIELD_NUMBER: _ClassVar[int]
+    HEARD_FIELD_NUMBER: _ClassVar[int]
+    LOST_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    REACHED_FIELD_NUMBER: _ClassVar[int]
+    UNSTABLE_FIELD_NUMBER: _ClassVar[int]
+    down: bool
+    ended: bool
+    heard: bool
+    lost: bool
+    node: str
+    reached: bool
+    unstable: bool
+    def __init__(self, node: _Optional[str] = ..., reached: bool = ..., heard: bool = ..., lost: bool = ..., unstable: bool = ..., ended: bool = ..., down: bool = ...) -> None: ...
+
+class ProblemReport(_message.Message):
+    __slots__ = ["kind", "nodes", "remedy", "severity", "shards", "subject", "summary"]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    REMEDY_FIELD_NUMBER: _ClassVar[int]
+    SEVERITY_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    SUMMARY_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    nodes: _containers.RepeatedScalarFieldContainer[str]
+    remedy: str
+    severity: str
+    shards: _containers.RepeatedScalarFieldContainer[int]
+    subject: str
+    summary: str
+    def __init__(self, kind: _Optional[str] = ..., severity: _Optional[str] = ..., subject: _Optional[str] = ..., nodes: _Optional[_Iterable[str]] = ..., shards: _Optional[_Iterable[int]] = ..., summary: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
+
+class RaiseVersionsRequest(_message.Message):
+    __slots__ = ["above", "shard"]
+    ABOVE_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    above: int
+    shard: int
+    def __init__(self, shard: _Optional[int] = ..., above: _Optional[int] = ...) -> None: ...
+
+class RaiseVersionsResponse(_message.Message):
+    __slots__ = []
+    def __init__(self) -> None: ...
+
+class RecoverRequest(_message.Message):
+    __slots__ = ["acknowledged_view", "confirmed", "node", "shard", "without", "without_disks"]
+    ACKNOWLEDGED_VIEW_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMED_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_DISKS_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_FIELD_NUMBER: _ClassVar[int]
+    acknowledged_view: int
+    confirmed: bool
+    node: str
+    shard: int
+    without: str
+    without_disks: bool
+    def __init__(self, shard: _Optional[int] = ..., without: _Optional[str] = ..., confirmed: bool = ..., acknowledged_view: _Optional[int] = ..., without_disks: bool = ..., node: _Optional[str] = ...) -> None: ...
+
+class RecoverResponse(_message.Message):
+    __slots__ = ["applies", "message"]
+    APPLIES_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    applies: bool
+    message: str
+    def __init__(self, message: _Optional[str] = ..., applies: bool = ...) -> None: ...
+
+class Settings(_message.Message):
+    __slots__ = ["durability", "max_key_bytes", "max_value_bytes", "revision"]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    durability: _kv_pb2.Durability
+    max_key_bytes: int
+    max_value_bytes: int
+    revision: int
+    def __init__(self, durability: _Optional[_Union[_kv_pb2.Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class ShardStatus(_message.Message):
+    __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "digest", "epoch", "joining", "keys", "members", "shard", "source", "state", "tombstones"]
+    AWAITED_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    COPIED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    COPIED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    COPY_ELAPSED_MS_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    JOINING_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    TOMBSTONES_FIELD_NUMBER: _ClassVar[int]
+    awaited: _containers.RepeatedScalarFieldContainer[str]
+    bytes: int
+    copied_bytes: int
+    copied_keys: int
+    copy_elapsed_ms: int
+    digest: int
+    epoch: int
+    joining: _containers.RepeatedCompositeFieldContainer[_kv_pb2.Member]
+    keys: int
+    members: _containers.RepeatedCompositeFieldContainer[_kv_pb2.Member]
+    shard: int
+    source: str
+    state: ShardState
+    tombstones: int
+    def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ...) -> None: ...
+
+class ShardState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []

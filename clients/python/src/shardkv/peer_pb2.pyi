@@ -1,0 +1,199 @@
+from . import kv_pb2 as _kv_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class GatherRequest(_message.Message):
+    __slots__ = ["after", "shard", "view", "views"]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    VIEWS_FIELD_NUMBER: _ClassVar[int]
+    VIEW_FIELD_NUMBER: _ClassVar[int]
+    after: int
+    shard: int
+    view: int
+    views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
+    def __init__(self, shard: _Optional[int] = ..., view: _Optional[int] = ..., after: _Optional[int] = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ...) -> None: ...
+
+class GatherResponse(_message.Message):
+    __slots__ = ["entries", "now_ms"]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    NOW_MS_FIELD_NUMBER: _ClassVar[int]
+    entries: bytes
+    now_ms: int
+    def __init__(self, entries: _Optional[bytes] = ..., now_ms: _Optional[int] = ...) -> None: ...
+
+class GetCommitsRequest(_message.Message):
+    __slots__ = ["shards"]
+    class Wanted(_message.Message):
+        __slots__ = ["shard", "version"]
+        SHARD_FIELD_NUMBER: _ClassVar[int]
+        VERSION_FIELD_NUMBER: _ClassVar[int]
+        shard: int
+        version: int
+        def __init__(self, shard: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    shards: _containers.RepeatedCompositeFieldContainer[GetCommitsRequest.Wanted]
+    def __init__(self, shards: _Optional[_Iterable[_Union[GetCommitsRequest.Wanted, _Mapping]]] = ...) -> None: ...
+
+class GetCommitsResponse(_message.Message):
+    __slots__ = ["commits"]
+    class Commit(_message.Message):
+        __slots__ = ["shard", "version", "view"]
+        SHARD_FIELD_NUMBER: _ClassVar[int]
+        VERSION_FIELD_NUMBER: _ClassVar[int]
+        VIEW_FIELD_NUMBER: _ClassVar[int]
+        shard: int
+        version: int
+        view: int
+        def __init__(self, shard: _Optional[int] = ..., view: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+    COMMITS_FIELD_NUMBER: _ClassVar[int]
+    commits: _containers.RepeatedCompositeFieldContainer[GetCommitsResponse.Commit]
+    def __init__(self, commits: _Optional[_Iterable[_Union[GetCommitsResponse.Commit, _Mapping]]] = ...) -> None: ...
+
+class GetPositionsRequest(_message.Message):
+    __slots__ = ["shards"]
+    class Shard(_message.Message):
+        __slots__ = ["entry", "shard", "view"]
+        ENTRY_FIELD_NUMBER: _ClassVar[int]
+        SHARD_FIELD_NUMBER: _ClassVar[int]
+        VIEW_FIELD_NUMBER: _ClassVar[int]
+        entry: RegistryEntry
+        shard: int
+        view: int
+        def __init__(self, shard: _Optional[int] = ..., view: _Optional[int] = ..., entry: _Optional[_Union[RegistryEntry, _Mapping]] = ...) -> None: ...
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    shards: _containers.RepeatedCompositeFieldContainer[GetPositionsRequest.Shard]
+    def __init__(self, shards: _Optional[_Iterable[_Union[GetPositionsRequest.Shard, _Mapping]]] = ...) -> None: ...
+
+class GetPositionsResponse(_message.Message):
+    __slots__ = ["incarnation", "intact_since", "positions"]
+    class Position(_message.Message):
+        __slots__ = ["has_witnessed_sets", "mixed", "newest_version", "shard", "version"]
+        HAS_WITNESSED_SETS_FIELD_NUMBER: _ClassVar[int]
+        MIXED_FIELD_NUMBER: _ClassVar[int]
+        NEWEST_VERSION_FIELD_NUMBER: _ClassVar[int]
+        SHARD_FIELD_NUMBER: _ClassVar[int]
+        VERSION_FIELD_NUMBER: _ClassVar[int]
+        has_witnessed_sets: bool
+        mixed: bool
+        newest_version: int
+        shard: int
+        version: int
+        def __init__(self, shard: _Optional[int] = ..., version: _Optional[int] = ..., mixed: bool = ..., newest_version: _Optional[int] = ..., has_witnessed_sets: bool = ...) -> None: ...
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    INTACT_SINCE_FIELD_NUMBER: _ClassVar[int]
+    POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    incarnation: int
+    intact_since: int
+    positions: _containers.RepeatedCompositeFieldContainer[GetPositionsResponse.Position]
+    def __init__(self, incarnation: _Optional[int] = ..., intact_since: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[GetPositionsResponse.Position, _Mapping]]] = ...) -> None: ...
+
+class HeartbeatRequest(_message.Message):
+    __slots__ = ["incarnation", "known_change", "known_process", "node", "padding", "process", "wall_ms"]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_CHANGE_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_PROCESS_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    PADDING_FIELD_NUMBER: _ClassVar[int]
+    PROCESS_FIELD_NUMBER: _ClassVar[int]
+    WALL_MS_FIELD_NUMBER: _ClassVar[int]
+    incarnation: int
+    known_change: int
+    known_process: int
+    node: str
+    padding: bytes
+    process: int
+    wall_ms: int
+    def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., padding: _Optional[bytes] = ...) -> None: ...
+
+class HeartbeatResponse(_message.Message):
+    __slots__ = ["calls_crowded", "change", "copying", "disk_fails", "down", "flush_ms", "granted", "has_room", "incarnation", "late", "leaving", "memory_percent", "padding", "process", "slow", "unflushed_ms", "views", "wall_ms"]
+    CALLS_CROWDED_FIELD_NUMBER: _ClassVar[int]
+    CHANGE_FIELD_NUMBER: _ClassVar[int]
+    COPYING_FIELD_NUMBER: _ClassVar[int]
+    DISK_FAILS_FIELD_NUMBER: _ClassVar[int]
+    DOWN_FIELD_NUMBER: _ClassVar[int]
+    FLUSH_MS_FIELD_NUMBER: _ClassVar[int]
+    GRANTED_FIELD_NUMBER: _ClassVar[int]
+    HAS_ROOM_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    LATE_FIELD_NUMBER: _ClassVar[int]
+    LEAVING_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    PADDING_FIELD_NUMBER: _ClassVar[int]
+    PROCESS_FIELD_NUMBER: _ClassVar[int]
+    SLOW_FIELD_NUMBER: _ClassVar[int]
+    UNFLUSHED_MS_FIELD_NUMBER: _ClassVar[int]
+    VIEWS_FIELD_NUMBER: _ClassVar[int]
+    WALL_MS_FIELD_NUMBER: _ClassVar[int]
+    calls_crowded: bool
+    change: int
+    copying: bool
+    disk_fails: bool
+    down: _containers.RepeatedScalarFieldContainer[str]
+    flush_ms: int
+    granted: bool
+    has_room: bool
+    incarnation: int
+    late: _containers.RepeatedScalarFieldContainer[str]
+    leaving: bool
+    memory_percent: int
+    padding: bytes
+    process: int
+    slow: _containers.RepeatedScalarFieldContainer[str]
+    unflushed_ms: int
+    views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
+    wall_ms: int
+    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., unflushed_ms: _Optional[int] = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ...) -> None: ...
+
+class IntroduceRequest(_message.Message):
+    __slots__ = ["challenge", "cluster", "node", "process", "proof"]
+    CHALLENGE_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    PROCESS_FIELD_NUMBER: _ClassVar[int]
+    PROOF_FIELD_NUMBER: _ClassVar[int]
+    challenge: bytes
+    cluster: str
+    node: str
+    process: int
+    proof: bytes
+    def __init__(self, cluster: _Optional[str] = ..., node: _Optional[str] = ..., process: _Optional[int] = ..., challenge: _Optional[bytes] = ..., proof: _Optional[bytes] = ...) -> None: ...
+
+class IntroduceResponse(_message.Message):
+    __slots__ = ["proof"]
+    PROOF_FIELD_NUMBER: _ClassVar[int]
+    proof: bytes
+    def __init__(self, proof: _Optional[bytes] = ...) -> None: ...
+
+class RegistryEntry(_message.Message):
+    __slots__ = ["key", "revision", "value"]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    revision: int
+    value: bytes
+    def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class StoreRequest(_message.Message):
+    __slots__ = ["flush", "now_ms", "runs", "views"]
+    FLUSH_FIELD_NUMBER: _ClassVar[int]
+    NOW_MS_FIELD_NUMBER: _ClassVar[int]
+    RUNS_FIELD_NUMBER: _ClassVar[int]
+    VIEWS_FIELD_NUMBER: _ClassVar[int]
+    flush: bool
+    now_ms: int
+    runs: bytes
+    views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
+    def __init__(self, runs: _Optional[bytes] = ..., now_ms: _Optional[int] = ..., flush: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ...) -> None: ...
+
+class StoreResponse(_message.Message):
+    __slots__ = ["positions"]
+    POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    positions: bytes
+    def __init__(self, positions: _Optional[bytes] = ...) -> None: ...
