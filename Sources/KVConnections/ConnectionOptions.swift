@@ -13,6 +13,11 @@ package struct ConnectionOptions: Sendable {
     /// The most bytes that wait to be written; a call beyond them fails.
     package var maxQueuedBytes = 256 << 20
     package var connectionsPerNode = 1
+    package var gateways = Gateways()
+    /// Called on an event loop when a connection through a gateway is opened for a node's requests.
+    package var onFallback: @Sendable (_ node: String, _ gateway: NodeEndpoint) -> Void = { _, _ in }
+    /// The gateway to which all connections go, whichever node they are for.
+    var via: NodeEndpoint?
     /// Nil = connections are not encrypted.
     package var tls: TLSOptions?
     /// The token that each connection sends first, for servers that require one.
@@ -36,6 +41,9 @@ package struct TLSOptions: Sendable {
     package enum ServerName: Sendable, Hashable {
         /// The host name or IP address that is connected to.
         case address
+        /// As `address`, but at a gateway the name of the node that answers will do too. The peer chooses that name,
+        /// so this needs the cluster's own CA.
+        case addressOrAnsweringNode
         /// The node's name in the shard map. Servers identify each other by it.
         case node
         case fixed(String)
@@ -51,7 +59,7 @@ package struct TLSOptions: Sendable {
 
     func expectedName(of node: String, at endpoint: NodeEndpoint) -> String {
         switch serverName {
-        case .address: endpoint.host
+        case .address, .addressOrAnsweringNode: endpoint.host
         case .node: node
         case .fixed(let name): name
         }

@@ -59,7 +59,15 @@ extension NodeConnection {
         leavesAt: Int64 = Call.never,
         _ completion: Completion
     ) -> UInt32? {
+        var request = request
         let method = type(of: request).method
+        if isRouted.load(ordering: .relaxed) {
+            guard method != .replicateSet else {
+                completion(.failed(notRoutable))
+                return nil
+            }
+            request = request.relayed(to: node)
+        }
         let maxBytes = request.maxEncodedBytes
         if maxBytes > Self.largeBytes {
             do throws(Refused) {
@@ -172,6 +180,7 @@ extension NodeConnection {
             )
             let header = FrameHeader(
                 type: .request,
+                flags: isRouted.load(ordering: .relaxed) ? FrameFlags.routed : 0,
                 code: method.rawValue,
                 requestID: number,
                 auxiliary: UInt32(clamping: deadline - now),

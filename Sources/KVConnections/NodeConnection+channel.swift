@@ -17,9 +17,7 @@ extension NodeConnection {
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     if let tls = self.options.tls {
-                        let name = tls.expectedName(of: self.node, at: self.endpoint)
-                        let handler = TLSClientHandler(tls.credentials.context, expectedName: name)
-                        try channel.pipeline.syncOperations.addHandler(handler)
+                        try channel.pipeline.syncOperations.addHandler(self.makeHandler(tls))
                     }
                     try channel.pipeline.syncOperations.addHandler(NodeConnectionHandler(connection: self))
                 }
@@ -31,6 +29,26 @@ extension NodeConnection {
                 case .failure(let error): self.end(self.unreachable(error))
                 }
             }
+    }
+
+    private func makeHandler(_ tls: TLSOptions) -> TLSClientHandler {
+        let name = tls.expectedName(of: node, at: endpoint)
+        let handler = TLSClientHandler(tls.credentials.context, expectedName: name, checksName: !checksNameAtHello)
+        guard checksNameAtHello else { return handler }
+        handler.onEstablished = { session in
+            let certificate = (session.isCertified(for: name), session.peerNames.map { $0.lowercased() })
+            self.state.withLock { $0.certificate = certificate }
+        }
+        return handler
+    }
+
+    /// Completes the check of a gateway's certificate. Nothing but the preface has been sent yet.
+    func checkCertificate(of hello: Hello) throws(RPCError) {
+        guard checksNameAtHello else { return }
+        let certificate = state.withLock { $0.certificate }
+        if certificate.isForHost || certificate.names.contains(hello.node.lowercased()) { return }
+        let message = "no TLS with \(endpoint): its certificate is not for \(endpoint.host), nor for \(hello.node)"
+        throw RPCError(.unavailable, message, reason: .stranger)
     }
 
     /// Ends the connection, and returns when its socket is closed. A socket that is connecting closes afterwards.

@@ -99,7 +99,11 @@ extension NodeConnection {
 
     private func receivedHello(_ hello: Hello) {
         let introduction: Introduction?
-        do throws(RPCError) { introduction = try options.welcome(node, hello) } catch { return end(error) }
+        do throws(RPCError) {
+            try checkCertificate(of: hello)
+            introduction = try options.welcome(options.via == nil ? node : hello.node, hello)
+        } catch { return end(error) }
+        isRouted.store(options.via != nil && hello.node != node, ordering: .relaxed)
         notify(self, .reached(hello))
         let (waiting, mustFlush) = state.withLock { state -> ([Call], Bool) in
             guard case .connecting = state.phase else { return ([], false) }
@@ -109,6 +113,7 @@ extension NodeConnection {
             if let introduction { introduce(introduction, &state) }
             return (waiting, state.scheduleFlush())
         }
+        hasHello.store(true, ordering: .releasing)
         if mustFlush { flush() }
         let reply = ResponseReader.Frame(header: FrameHeader(type: .hello), payload: ByteBuffer())
         for call in waiting { call.completion(.reply(reply)) }

@@ -96,6 +96,8 @@ final class NodeConnection: Sendable {
         var silentSince: Int64?
         /// When the last PING was sent; nil = something has arrived since.
         var pingedAt: Int64?
+        /// The names in the server's certificate, where `checksNameAtHello` is true.
+        var certificate: (isForHost: Bool, names: [String]) = (false, [])
     }
 
     let node: String
@@ -103,6 +105,10 @@ final class NodeConnection: Sendable {
     let options: ConnectionOptions
     let eventLoop: any EventLoop
     let state = Mutex(State())
+    /// The server's HELLO was accepted.
+    let hasHello = Atomic(false)
+    /// A node other than `node` has answered at a gateway, so it must route the requests.
+    let isRouted = Atomic(false)
     let notify: @Sendable (NodeConnection, Notice) -> Void
 
     init(
@@ -122,6 +128,18 @@ final class NodeConnection: Sendable {
     /// The server's HELLO has arrived, so requests may leave.
     var isOpen: Bool {
         state.withLock { if case .connecting = $0.phase { false } else { true } }
+    }
+
+    /// Only the HELLO tells which name the server's certificate needs.
+    var checksNameAtHello: Bool {
+        options.tls?.serverName == .addressOrAnsweringNode
+            && (options.via != nil || options.gateways.addresses[node] != nil)
+    }
+
+    /// The refusal of a request that only the node itself can answer.
+    var notRoutable: RPCError {
+        let message = "only \(node) itself can answer this, but another node answers at \(endpoint): connect to \(node)"
+        return RPCError(.failedPrecondition, message)
     }
 
     /// The time in milliseconds, on the clock of the deadlines.

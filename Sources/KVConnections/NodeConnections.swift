@@ -7,6 +7,9 @@ internal import Synchronization
 ///
 /// A node that cannot be reached is not tried by every call: until its back-off is over, calls fail at once with what
 /// the last attempt met.
+///
+/// With `Gateways`, the requests for such a node go through a gateway instead, while its own address is retried in the
+/// background. Each node gets its own connection there, so a call that leaves a hung node also leaves a hung gateway.
 package final class NodeConnections: RequestSender {
     private struct Node {
         let endpoint: NodeEndpoint
@@ -14,6 +17,11 @@ package final class NodeConnections: RequestSender {
         var next = 0
         var backoff = ConnectBackoff()
         var lastError: RPCError?
+        var wasReached = false
+
+        var openConnection: NodeConnection? {
+            connections.lazy.compactMap(\.self).first { $0.hasHello.load(ordering: .acquiring) }
+        }
     }
 
     private struct State {
@@ -27,10 +35,14 @@ package final class NodeConnections: RequestSender {
     }
 
     private static let maxLearned = 1024
+    /// How long an address may take to send its HELLO before the next one is tried too.
+    private static let headStartMilliseconds: Int64 = 250
 
     private let eventLoopGroup: any EventLoopGroup
     private let options: ConnectionOptions
     private let state: Mutex<State>
+    /// The connections through each gateway.
+    private let gateways: [NodeConnections]
 
     package init(
         endpoints: [String: NodeEndpoint],
@@ -40,13 +52,20 @@ package final class NodeConnections: RequestSender {
         self.eventLoopGroup = eventLoopGroup
         self.options = options
         state = Mutex(State(endpoints: endpoints))
+        gateways = options.gateways.addresses.values.map { endpoint in
+            var options = options
+            (options.gateways, options.via, options.connectionsPerNode) = (Gateways(), endpoint, 1)
+            return NodeConnections(endpoints: [:], eventLoopGroup: eventLoopGroup, options: options)
+        }
     }
 
     deinit {
         for connection in state.withLock({ $0.alive }).values { connection.end(Self.closed) }
     }
 
-    // The requests of the hot path; others cost about half a microsecond more.
+    /// Asks this very node. A Get is refused if another node would answer it.
+    ///
+    /// The requests of the hot path are specialized; others cost about half a microsecond more.
     @specialized(where Request == GetRequest)
     @specialized(where Request == SetRequest)
     @specialized(where Request == DeleteRequest)
@@ -59,7 +78,15 @@ package final class NodeConnections: RequestSender {
         let deadline = now + Int64(timeoutMilliseconds)
         var canRepeat = true
         while true {
-            switch await (try connection(to: node)).call(request, now: now, deadline: deadline) {
+            let connection: NodeConnection
+            if let known = try knownPath(to: node) {
+                connection = known
+            } else {
+                connection = try await findPath(to: node, deadline: deadline)
+                now = NodeConnection.now
+            }
+            if Request.method == .get, connection.isRouted.load(ordering: .relaxed) { throw connection.notRoutable }
+            switch await connection.call(request, now: now, deadline: deadline) {
             case .reply(let frame):
                 if frame.isOK { return try frame.decode(Request.Response.self) }
                 throw frame.error
@@ -87,7 +114,16 @@ package final class NodeConnections: RequestSender {
         do throws(RPCError) {
             let handler = NodeConnection.Completion.handler { completion($0.result(of: Request.self)) }
             let deadline = now + Int64(timeoutMilliseconds)
-            return try connection(to: node).start(request, now: now, deadline: deadline, handler)
+            if let connection = try knownPath(to: node) {
+                return connection.start(request, now: now, deadline: deadline, handler)
+            }
+            let search = Task {
+                do throws(RPCError) {
+                    let connection = try await findPath(to: node, deadline: deadline)
+                    handler(await connection.call(request, now: NodeConnection.now, deadline: deadline))
+                } catch { completion(.failure(error)) }
+            }
+            return { search.cancel() }
         } catch {
             completion(.failure(error))
             return {}
@@ -108,7 +144,8 @@ package final class NodeConnections: RequestSender {
         let now = NodeConnection.now
         let deadline = now + Int64(timeoutMilliseconds)
         let lateAfter = Int64(lateAfterMilliseconds)
-        switch await (try connection(to: node)).attempt(request, now: now, deadline: deadline, lateAfter: lateAfter) {
+        let connection = try knownPath(to: node)
+        switch await connection?.attempt(request, now: now, deadline: deadline, lateAfter: lateAfter) ?? .tooEarly {
         case .reply(let frame):
             if frame.isOK { return .answered(try frame.decode(Request.Response.self)) }
             throw frame.error
@@ -129,11 +166,7 @@ package final class NodeConnections: RequestSender {
 
     /// Connects to a node, and returns when its HELLO has arrived.
     package func connect(to node: String, timeoutMilliseconds: UInt32) async throws(RPCError) {
-        let deadline = NodeConnection.now + Int64(timeoutMilliseconds)
-        switch await (try connection(to: node)).waitForHello(deadline: deadline) {
-        case .reply, .tooEarly, .late: return
-        case .failed(let error), .unsent(let error): throw error
-        }
+        _ = try await open(node, deadline: NodeConnection.now + Int64(timeoutMilliseconds))
     }
 
     /// Replaces the addresses of all nodes. Connections to others take no more calls, and end when theirs are answered.
@@ -149,6 +182,7 @@ package final class NodeConnections: RequestSender {
             return gone
         }
         for connection in gone { connection.retire() }
+        for gateway in gateways { gateway.update(endpoints: endpoints.compactMapValues { _ in gateway.options.via }) }
     }
 
     /// Where to find a node that is not among the addresses of `update`.
@@ -178,16 +212,85 @@ package final class NodeConnections: RequestSender {
             return Array(state.alive.values)
         }
         for connection in connections { await connection.close(Self.closed) }
+        for gateway in gateways { await gateway.close() }
     }
 
     private static let closed = RPCError(.cancelled, "the client is closed")
+
+    // MARK: The fallback to a gateway
+
+    /// Whether another node gets this node's requests at present.
+    package func isRouted(_ node: String) -> Bool {
+        (try? knownPath(to: node))?.isRouted.load(ordering: .relaxed) ?? false
+    }
+
+    /// The connection for a node's next request; nil = `findPath` must choose one.
+    private func knownPath(to name: String) throws(RPCError) -> NodeConnection? {
+        if gateways.isEmpty { return try connection(to: name) }
+        let direct = options.gateways.isForced ? nil : try? connection(to: name)
+        if let direct, direct.hasHello.load(ordering: .acquiring) { return direct }
+        guard mayFallBack(name) else { return try connection(to: name) }
+        for gateway in orderedGateways(for: name) {
+            if let connection = gateway.state.withLock({ $0.nodes[name]?.openConnection }) { return connection }
+        }
+        return nil
+    }
+
+    /// False = the node's address is known to be right, so the node itself has failed, and the caller fails over. The
+    /// address is right if the user gave it, or if it has worked and other nodes' addresses still do.
+    private func mayFallBack(_ name: String) -> Bool {
+        let given = options.gateways.addresses
+        if options.gateways.isForced { return given[name] == nil }
+        return state.withLock { state in
+            guard let node = state.nodes[name], !given.values.contains(node.endpoint) else { return false }
+            return !node.wasReached || !state.nodes.contains { given[$0.key] == nil && $0.value.openConnection != nil }
+        }
+    }
+
+    /// The order differs by node, which spreads the load.
+    private func orderedGateways(for name: String) -> ArraySlice<NodeConnections> {
+        let first = name.utf8.reduce(0) { $0 + Int($1) } % gateways.count
+        return gateways[first...] + gateways[..<first]
+    }
+
+    /// Tries the node's own address, and then the gateways, in turns until one has sent its HELLO or all have failed.
+    private func findPath(to name: String, deadline: Int64) async throws(RPCError) -> NodeConnection {
+        var candidates = (options.gateways.isForced ? [] : [self]) + Array(orderedGateways(for: name))
+        var (failure, causes) = (RPCError(.unavailable, ""), [String]())
+        while !candidates.isEmpty {
+            let pool = candidates.removeFirst()
+            let turnEnd = min(deadline, NodeConnection.now + Self.headStartMilliseconds)
+            do throws(RPCError) { return try await pool.open(name, deadline: turnEnd) } catch {
+                if error.code == .cancelled || NodeConnection.now >= deadline { throw error }
+                if error.code == .deadlineExceeded {
+                    candidates.append(pool)
+                    continue
+                }
+                causes.append(error.message)
+                // A stranger at the node's own address is to be expected from outside the cluster's network.
+                if pool !== self { failure.reason = error.reason }
+            }
+        }
+        failure.message = causes.joined(separator: "; ")
+        throw failure
+    }
+
+    // MARK: The connections to one address
+
+    private func open(_ name: String, deadline: Int64) async throws(RPCError) -> NodeConnection {
+        let connection = try connection(to: name)
+        switch await connection.waitForHello(deadline: deadline) {
+        case .reply, .tooEarly, .late: return connection
+        case .failed(let error), .unsent(let error): throw error
+        }
+    }
 
     /// The connection that a call goes to: an open one, or one that is being made.
     private func connection(to name: String) throws(RPCError) -> NodeConnection {
         let (connection, isNew) = try state.withLock { state throws(RPCError) in
             guard let index = state.nodes.index(forKey: name) else {
                 if state.isClosed { throw Self.closed }
-                guard let endpoint = state.endpoints[name] ?? state.learned[name] else {
+                guard let endpoint = options.via ?? state.endpoints[name] ?? state.learned[name] else {
                     // The caller may have routed by an older map. Its retry uses the new one.
                     throw RPCError(.unavailable, "the shard map has no node \(name)", retryAfterMilliseconds: 10)
                 }
@@ -228,7 +331,10 @@ package final class NodeConnections: RequestSender {
 
     private func take(_ notice: NodeConnection.Notice, of connection: NodeConnection) {
         let name = connection.node
-        if case .reached(let hello) = notice { options.onHello(name, hello) }
+        if case .reached(let hello) = notice {
+            options.onHello(name, hello)
+            if let via = options.via { options.onFallback(name, via) }
+        }
         let now = NodeConnection.now
         state.withLock { state in
             if case .ended = notice { state.alive[ObjectIdentifier(connection)] = nil }
@@ -237,6 +343,7 @@ package final class NodeConnections: RequestSender {
             case .reached:
                 state.nodes[name]!.backoff.succeeded()
                 state.nodes[name]!.lastError = nil
+                state.nodes[name]!.wasReached = true
             case .unusable(let hadHello, let error):
                 state.nodes[name]!.connections[index] = nil
                 if hadHello { return }

@@ -16,8 +16,9 @@ package final class TLSClientHandler: ChannelDuplexHandler {
     /// Is called when the server has proved who it is.
     package var onEstablished: ((borrowing TLSSession) -> Void)?
 
-    package init(_ context: TLSContext, expectedName: String) {
-        session = TLSSession(context, expectedName: expectedName)
+    /// - Parameter checksName: false = `onEstablished` must check the certificate's names.
+    package init(_ context: TLSContext, expectedName: String, checksName: Bool = true) {
+        session = TLSSession(context, expectedName: expectedName, checksName: checksName)
     }
 
     package func channelActive(context: ChannelHandlerContext) {

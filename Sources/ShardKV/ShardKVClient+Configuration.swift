@@ -9,7 +9,10 @@ public enum ShardMapSource: Sendable {
     /// The content of such a file, once and for all.
     case json([UInt8])
     /// Any servers of the cluster, each as `host:port`: the first that answers tells the map when it is first needed.
-    case servers([String])
+    ///
+    /// They also route the requests for nodes whose own addresses cannot be reached, as behind a forwarded port or a
+    /// load balancer. With `routed`, the nodes' own addresses are never tried.
+    case servers([String], routed: Bool = false)
 }
 
 extension ShardKVClient {

@@ -12,7 +12,7 @@ extension ShardKVClient {
         /// The certificate's private key; nil = in the same file.
         public var key: String?
         /// The name that is in every server's certificate; nil = each has the host name or IP address by which it is
-        /// reached.
+        /// reached. With `authorities`, a server at an address of the URL may have its node's name instead.
         public var serverName: String?
 
         /// TLS with these files; without any, servers need certificates of an authority that the system knows.
@@ -33,7 +33,9 @@ extension ShardKVClient {
             let files = TLSFiles(certificate: certificate, key: key, authorities: authorities)
             do throws(TLSError) {
                 let credentials = try TLSCredentials(files, role: .client)
-                return TLSOptions(credentials: credentials, serverName: serverName.map { .fixed($0) } ?? .address)
+                // Anybody can get a certificate from the system's CAs, and call a node by its name.
+                let usual: TLSOptions.ServerName = authorities == nil ? .address : .addressOrAnsweringNode
+                return TLSOptions(credentials: credentials, serverName: serverName.map { .fixed($0) } ?? usual)
             } catch { throw ShardKVError(.invalidArgument, error.description) }
         }
     }

@@ -57,7 +57,7 @@ extension ShardKVClient: KeyValueStore {
     }
 
     @inline(__always)
-    private func read(_ request: GetRequest, _ options: ReadOptions) async throws(ShardKVError) -> GetResponse {
+    package func read(_ request: GetRequest, _ options: ReadOptions) async throws(ShardKVError) -> GetResponse {
         let isHedged = options.isHedged ?? configuration.hedging
         let milliseconds = options.timeout?.milliseconds ?? timeoutMilliseconds
         do throws(CallFailure) {

@@ -42,8 +42,13 @@ public final class ShardKVClient: Sendable {
     ) throws(ShardKVError) {
         let time = SystemTime()
         let (map, epoch, file) = try Self.read(configuration.shardMap, time)
-        let seeds = try Self.seeds(configuration.shardMap)
+        let gateways = try configuration.shardMap.gateways
+        let seeds = gateways.addresses
         var options = configuration.connections
+        if !seeds.isEmpty { options.gateways = gateways }
+        options.onFallback = { node, gateway in
+            logger.debug("routing a node's requests", metadata: ["node": "\(node)", "through": "\(gateway)"])
+        }
         options.connectionsPerNode = configuration.connectionsPerNode
         if let tls = configuration.tls { options.tls = try tls.options() }
         options.token = configuration.token?.secret
@@ -115,6 +120,9 @@ public final class ShardKVClient: Sendable {
     /// The map in force; nil = it was not fetched yet.
     package var shardMap: ShardMap? { cluster.shardMap }
 
+    /// Whether another node gets this node's requests, because its own address cannot be reached.
+    package func isRouted(_ node: String) -> Bool { connections.isRouted(node) }
+
     /// How many requests of reads each node has finished.
     package var readsByNode: [String: Int] {
         Dictionary(uniqueKeysWithValues: cluster.nodes.all.map { ($0.name, Int($0.finished)) })
@@ -169,18 +177,22 @@ public final class ShardKVClient: Sendable {
             throw ShardKVError(.invalidArgument, "shard map: \(error.summary)")
         }
     }
+}
 
-    /// The servers to fetch the map from, under names of their own.
-    private static func seeds(_ source: ShardMapSource) throws(ShardKVError) -> [String: NodeEndpoint] {
-        guard case .servers(let servers) = source else { return [:] }
-        var seeds: [String: NodeEndpoint] = [:]
-        for server in servers {
-            guard let address = NodeAddress(parsing: server) else {
-                throw ShardKVError(.invalidArgument, "'\(server)' is not host:port")
+extension ShardMapSource {
+    /// The servers that return the map, and route requests. There are none for a file.
+    package var gateways: Gateways {
+        get throws(ShardKVError) {
+            guard case .servers(let servers, let routed) = self else { return Gateways() }
+            if servers.isEmpty { throw ShardKVError(.invalidArgument, "no server to fetch the shard map from") }
+            var gateways = Gateways(isForced: routed)
+            for server in servers {
+                guard let address = NodeAddress(parsing: server) else {
+                    throw ShardKVError(.invalidArgument, "'\(server)' is not host:port")
+                }
+                gateways.addresses[server] = NodeEndpoint(host: address.host, port: address.port)
             }
-            seeds[server] = NodeEndpoint(host: address.host, port: address.port)
+            return gateways
         }
-        guard !seeds.isEmpty else { throw ShardKVError(.invalidArgument, "no server to fetch the shard map from") }
-        return seeds
     }
 }

@@ -34,8 +34,9 @@ package struct TLSSession: ~Copyable {
 
     /// - Parameters:
     ///   - expectedName: the DNS name or IP address that a server's certificate must be for.
+    ///   - checksName: false = the name is only sent (SNI), and the caller must check the certificate's names itself.
     ///   - isHTTP2: a server agrees with clients that ask for it to speak HTTP/2, and nothing else.
-    package init(_ context: TLSContext, expectedName: String? = nil, isHTTP2: Bool = false) {
+    package init(_ context: TLSContext, expectedName: String? = nil, checksName: Bool = true, isHTTP2: Bool = false) {
         exchange = .allocate(capacity: 1)
         exchange.initialize(to: TLSExchange())
         self.expectedName = expectedName
@@ -51,7 +52,9 @@ package struct TLSSession: ~Copyable {
         }
         SSL_set_connect_state(session)
         guard let expectedName else { return }
-        let rules = SSL_get0_param(session)
+        // Rules that belong to no session still tell an IP address from a host name.
+        let rules = checksName ? SSL_get0_param(session) : X509_VERIFY_PARAM_new()
+        defer { if !checksName { X509_VERIFY_PARAM_free(rules) } }
         if X509_VERIFY_PARAM_set1_ip_asc(rules, expectedName) == 1 { return }
         ERR_clear_error()
         X509_VERIFY_PARAM_set_hostflags(rules, UInt32(X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS))
@@ -155,6 +158,16 @@ package struct TLSSession: ~Copyable {
         guard isEstablished, let certificate = SSL_get1_peer_certificate(session) else { return [] }
         defer { X509_free(certificate) }
         return CertificateNames.dnsNames(of: certificate)
+    }
+
+    /// Whether the other side has proved a certificate for this host name or IP address.
+    package func isCertified(for host: String) -> Bool {
+        guard isEstablished, let certificate = SSL_get1_peer_certificate(session) else { return false }
+        defer { X509_free(certificate) }
+        let asAddress = X509_check_ip_asc(certificate, host, 0)
+        // A negative result means that the host is not an IP address.
+        if asAddress >= 0 { return asAddress == 1 }
+        return X509_check_host(certificate, host, 0, UInt32(X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS), nil) == 1
     }
 
     private func failure() -> TLSError {

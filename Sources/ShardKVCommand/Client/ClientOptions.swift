@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import KVConnections
 import KVSharding
 import KVWire
 import Logging
@@ -104,6 +105,8 @@ struct ClientOptions: ParsableArguments {
             configuration.tls = security.tlsOptions
             configuration.token = token
             configuration.note = { StandardStream.note("note: \($0)") }
+            // They stay if `configure` replaces the map.
+            if let named = try? namedSource { configuration.connections.gateways = try named.gateways }
             configure(&configuration)
             return try ShardKVClient(configuration: configuration, logger: logger)
         } catch { throw CommandFailure(error) }
@@ -126,6 +129,9 @@ struct ClientOptions: ParsableArguments {
             return path.isEmpty ? nil : .file(path: path)
         }
     }
+
+    /// The addresses that route requests, for a command that makes its own connections.
+    var gateways: Gateways { (try? source.gateways) ?? Gateways() }
 
     private var source: ShardMapSource {
         get throws(CommandFailure) { try namedSource ?? .local }

@@ -11,7 +11,8 @@ struct ExplainCommand: AsyncParsableCommand {
         abstract: "Show where a key lives and which node a read of it would ask.",
         discussion: """
             Shows the key's shard, its replicas, and the record that each one has. It asks each replica a few times \
-            to measure the latency.
+            to measure the latency. For a replica that is reached only through another node, the state is `routed`, and \
+            the record is the one that a read of the cluster returns.
 
             EXAMPLES
               shardkv explain greeting
@@ -53,7 +54,8 @@ struct ExplainCommand: AsyncParsableCommand {
         let explanation = try await client.explain(key, timeout: options.plainTimeout)
         let map = try await client.fetchShardMap(timeout: options.plainTimeout)
         let isAnswered = records.values.contains { if case .success = $0 { true } else { false } }
-        return (text(explanation, map, records), isAnswered)
+        let routed = Set(records.keys.filter(client.isRouted))
+        return (text(explanation, map, records, routed: routed), isAnswered)
     }
 
     private func ask(
@@ -61,16 +63,23 @@ struct ExplainCommand: AsyncParsableCommand {
         _ key: [UInt8],
         _ node: String
     ) async -> Result<GetResponse, ShardKVError> {
-        let request = GetRequest(key: key, withMetadata: true, metadataOnly: true, staleAllowed: true)
+        var request = GetRequest(key: key, withMetadata: true, metadataOnly: true, staleAllowed: true)
         do throws(ShardKVError) {
             return .success(try await client.send(request, to: node, timeout: options.plainTimeout))
+        } catch {
+            guard client.isRouted(node) else { return .failure(error) }
+        }
+        request.staleAllowed = false
+        do throws(ShardKVError) {
+            return .success(try await client.read(request, ReadOptions(timeout: options.plainTimeout)))
         } catch { return .failure(error) }
     }
 
     private func text(
         _ explanation: Explanation,
         _ map: ShardMap,
-        _ records: [String: Result<GetResponse, ShardKVError>]
+        _ records: [String: Result<GetResponse, ShardKVError>],
+        routed: Set<String>
     ) -> String {
         let hash = String(explanation.hash, radix: 16)
         var text = """
@@ -92,7 +101,8 @@ struct ExplainCommand: AsyncParsableCommand {
                     + Self.cells(of: records[replica.node]) + [
                         replica.latencyMicroseconds == 0
                             ? "-" : "\((replica.latencyMicroseconds / 1000).fixed(decimals: 2))ms",
-                        replica.ejectedMilliseconds.map { "ejected for \($0)ms" } ?? "healthy",
+                        replica.ejectedMilliseconds.map { "ejected for \($0)ms" }
+                            ?? (routed.contains(replica.node) ? "routed" : "healthy"),
                     ]
             )
         }

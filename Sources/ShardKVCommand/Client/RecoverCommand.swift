@@ -81,7 +81,7 @@ struct RecoverCommand: AsyncParsableCommand {
         registry.location =
             registry.location
             ?? answers.map(\.registry).first { $0.hasPrefix("etcd://") || options.shardMapPath.isEmpty }
-        let servers = try await connect(to: status.map, registry: registry)
+        let servers = try await connect(to: status, registry: registry)
         defer { Task { await servers.close() } }
         if acknowledge { return try await acknowledgeLosses(in: status, servers) }
         let names = status.nodes.filter { !$0.isSilent }.map(\.name)
@@ -157,15 +157,24 @@ struct RecoverCommand: AsyncParsableCommand {
         throw CommandFailure("nothing was changed: \(objection); see shardkv status")
     }
 
-    private func connect(to map: ShardMap, registry: RegistryOptions) async throws(CommandFailure) -> NodeConnections {
-        guard let operatorOptions = try operatorOptions() else {
+    private func connect(to status: ClusterStatus, registry: RegistryOptions) async throws(CommandFailure)
+        -> NodeConnections
+    {
+        let (map, cluster) = (status.map, status.statuses.first?.cluster)
+        guard var operatorOptions = try operatorOptions() else {
             return try await Self.connect(
                 to: map,
                 path: options.shardMapPath,
                 registry: registry,
                 fileSecret: try secret.read(),
-                tls: try tlsOptions()
+                tls: try tlsOptions(),
+                gateways: options.gateways
             )
+        }
+        operatorOptions.gateways = options.gateways
+        operatorOptions.welcome = { node, hello throws(RPCError) in
+            if hello.node == node, hello.cluster == cluster { return nil }
+            throw RPCError(.unavailable, "another node or cluster answers at the address of \(node)", reason: .stranger)
         }
         return Self.connections(to: map, operatorOptions)
     }
@@ -176,7 +185,8 @@ struct RecoverCommand: AsyncParsableCommand {
         path: String,
         registry: RegistryOptions,
         fileSecret: String? = nil,
-        tls: TLSOptions? = nil
+        tls: TLSOptions? = nil,
+        gateways: Gateways = Gateways()
     ) async throws(CommandFailure) -> NodeConnections {
         let name = "an operator"
         let membership: Membership
@@ -189,6 +199,7 @@ struct RecoverCommand: AsyncParsableCommand {
         }
         var connectionOptions = ConnectionOptions(memberOf: identity, node: name, process: membership.process)
         connectionOptions.tls = tls
+        connectionOptions.gateways = gateways
         return connections(to: map, connectionOptions)
     }
 

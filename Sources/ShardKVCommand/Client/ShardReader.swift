@@ -33,6 +33,9 @@ struct ShardReader {
         repeat {
             let began = ContinuousClock.now
             let page = try await page(request) { source.map { [$0] } ?? nodes(of: shard) }
+            if let node = options.node, client.isRouted(node) {
+                throw CommandFailure("\(node) is reached only through another node: connect to it, or leave out --node")
+            }
             window.note(window.bytes, took: began.duration(to: .now))
             try take(page.response.values)
             (request.pageToken, request.maxPageBytes) = (page.response.nextPageToken, window.bytes)

@@ -90,6 +90,29 @@ struct ServerTLSTests {
         await client.close()
     }
 
+    @Test(arguments: [("127.0.0.1", true), ("localhost", false)])
+    func aGatewaysCertificateIsForItsHostOrItsNode(host: String, isAccepted: Bool) async throws {
+        try ours.make(["other@127.0.0.1"])
+        let files = TLSFiles(certificate: ours.certificate("other"), key: ours.key("other"))
+        let credentials = try TLSCredentials(files, role: .server(needsCertificate: false))
+        let server = try TestServer { $0.listeners[0].credentials = credentials }
+        defer { withExtendedLifetime(server) {} }
+        var options = ConnectionOptions()
+        let trust = try TLSCredentials(TLSFiles(authorities: ours.authority), role: .client)
+        options.tls = TLSOptions(credentials: trust, serverName: .addressOrAnsweringNode)
+        options.connectTimeoutMilliseconds = 60_000
+        let endpoint = NodeEndpoint(host: host, port: Int(server.address.port))
+        options.gateways = Gateways(addresses: ["\(endpoint)": endpoint], isForced: true)
+        let client = Self.client(server, options)
+        do throws(RPCError) {
+            _ = try await client.send(SetRequest(key: [1], value: [1]), to: "n1", timeoutMilliseconds: 60_000)
+            #expect(isAccepted)
+        } catch {
+            #expect(!isAccepted && error.message.contains("its certificate is not for localhost, nor for"))
+        }
+        await client.close()
+    }
+
     @Test func manyRequestsAtOnceAreAnswered() async throws {
         let (server, _) = try server { $0.maxWaitMilliseconds = 0 }
         let clients = try (0..<8).map { _ in try client(server) }
