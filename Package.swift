@@ -214,7 +214,7 @@ let package = Package(
                 .logging, .nioCore, .nioPosix, .serviceLifecycle,
             ]
         ),
-        .unitTests("ShardKVTestingTests", ["ShardKV", "ShardKVTesting"]),
+        .unitTests("ShardKVTestingTests", ["ShardKV", "ShardKVTesting", .nioCore]),
     ]
 )
 

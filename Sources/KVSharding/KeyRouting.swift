@@ -1,5 +1,10 @@
-import Glibc
 public import KVCore
+
+#if canImport(Glibc)
+    import Glibc
+#else
+    import Darwin
+#endif
 
 /// Which shard a key belongs to. It never changes in the life of a cluster.
 public struct KeyRouting: Sendable, Hashable {

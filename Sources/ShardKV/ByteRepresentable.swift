@@ -3,19 +3,10 @@
 #else
     public import Foundation
 #endif
+public import NIOCore
 
 /// What can stand for the bytes of a key or of a value. Make your own types conform, to store them as they are.
-///
-/// ```swift
-/// extension User: ByteRepresentable {
-///     var bytes: [UInt8] { Array(try! JSONEncoder().encode(self)) }
-///     init?(bytes: [UInt8]) {
-///         guard let user = try? JSONDecoder().decode(User.self, from: Data(bytes)) else { return nil }
-///         self = user
-///     }
-/// }
-/// let user = try await client.get("user:17", as: User.self)
-/// ```
+/// For `Codable` types there is ``JSONCoded``.
 public protocol ByteRepresentable: Sendable {
     /// What is stored.
     var bytes: [UInt8] { get }
@@ -42,4 +33,9 @@ extension Data: ByteRepresentable {
     public var bytes: [UInt8] { Array(self) }
     /// Takes any bytes.
     public init(bytes: [UInt8]) { self.init(bytes) }
+}
+
+extension ByteBuffer: ByteRepresentable {
+    /// A copy of the readable bytes. The reader index stays.
+    public var bytes: [UInt8] { Array(buffer: self) }
 }

@@ -1,29 +1,87 @@
 internal import Synchronization
 
-/// A lock that the caller of `withLock` holds.
+/// A lock that the caller holds. It is renewed in the background until it is released or lost. If the last reference to
+/// it is dropped before that, the renewals stop, and the lock expires.
 public final class HeldLock: Sendable {
+    private let holder: LockHolder
+    private let lease: LockLease
+    /// Renews the lock, and ends with the cause of its loss. It is no child task, because the renewals must go on while
+    /// a cancelled caller finishes its work.
+    fileprivate let renewals: Task<ShardKVError?, Never>
+    fileprivate let isReleased = Atomic(false)
+
+    fileprivate init(_ lease: LockLease, holder: LockHolder) {
+        self.holder = holder
+        self.lease = lease
+        renewals = Task { await holder.keep(lease) }
+    }
+
+    deinit { renewals.cancel() }
+
     /// The fencing token. Each later holder of the lock has a greater one. Send it with every protected write, and let
-    /// the receiver refuse a lesser token than it has seen.
-    public let token: Entry.Version
+    /// the receiver refuse a lesser token than it has seen. It exceeds 2^53, so put it into JSON as a string.
+    public var token: Entry.Version { lease.token }
+
+    /// The value of the lock's key: the owner's name and a slash, if a name was given, and then a random suffix.
+    public var owner: String { String(decoding: holder.owner, as: UTF8.self) }
+
+    /// False = the lock is lost, or released. It never becomes true again.
+    public var isHeld: Bool { lease.isHeld }
+
+    /// Releases the lock, also in a cancelled task. If the cluster cannot be reached, the lock expires. Further calls
+    /// do nothing.
+    /// - Throws: ABORTED if the lock was lost before.
+    public func release() async throws(ShardKVError) {
+        if isReleased.exchange(true, ordering: .relaxed) { return }
+        let (wasHeld, heldUntil) = (lease.isHeld, lease.heldUntil)
+        renewals.cancel()
+        lease.giveUp()
+        let loss = await renewals.value
+        let wasOwner = await holder.release()
+        if !wasHeld { throw loss ?? holder.lost(LockHolder.notRenewed) }
+        if wasOwner == false, .now < heldUntil { throw holder.lost(LockHolder.notOwner) }
+    }
+}
+
+/// The time for which an owner can rely on its lock.
+private final class LockLease: Sendable {
+    let token: Entry.Version
     private let end: Mutex<ContinuousClock.Instant>
 
-    fileprivate init(token: Entry.Version, end: ContinuousClock.Instant) {
+    init(token: Entry.Version, end: ContinuousClock.Instant) {
         self.token = token
         self.end = Mutex(end)
     }
 
-    /// False = the lock is lost, or released. It never becomes true again.
-    public var isHeld: Bool { end.withLock { .now < $0 } }
+    var isHeld: Bool { end.withLock { .now < $0 } }
 
     /// Until when the lock is held without another renewal.
-    fileprivate var heldUntil: ContinuousClock.Instant { end.withLock { $0 } }
+    var heldUntil: ContinuousClock.Instant { end.withLock { $0 } }
 
-    fileprivate func extend(until time: ContinuousClock.Instant) { end.withLock { if .now < $0 { $0 = time } } }
+    func extend(until time: ContinuousClock.Instant) { end.withLock { if .now < $0 { $0 = time } } }
 
-    fileprivate func giveUp() { end.withLock { $0 = min($0, .now) } }
+    func giveUp() { end.withLock { $0 = min($0, .now) } }
 }
 
 extension KeyValueStore {
+    /// Waits for a lock, and returns a handle to release later. The parameters are those of `withLock`.
+    ///
+    /// Prefer `withLock` where the work fits into a closure: a handle cancels nothing when its lock is lost.
+    /// - Throws: DEADLINE_EXCEEDED if another owner kept the lock for the whole wait; otherwise as `set`.
+    public func acquireLock(
+        _ key: some ByteRepresentable,
+        owner: String? = nil,
+        ttl: Duration = .seconds(10),
+        wait: Duration? = nil,
+        durability: WriteOptions.Durability? = nil
+    ) async throws(ShardKVError) -> HeldLock {
+        try KeyOperation.check(ttl: ttl)
+        let suffix = (0..<2).map { _ in String(UInt64.random(in: 1 << 60 ... .max), radix: 16) }.joined()
+        let value = owner.map { "\($0)/\(suffix)" } ?? suffix
+        let holder = LockHolder(store: self, key: key.bytes, ttl: ttl, durability: durability, owner: value.bytes)
+        return HeldLock(try await holder.acquire(wait: wait), holder: holder)
+    }
+
     /// Waits for a lock, runs `body` while it renews the lock, and releases it.
     /// ```swift
     /// try await store.withLock("lock:report") { lock in
@@ -35,6 +93,7 @@ extension KeyValueStore {
     /// reentrant.
     /// - Parameters:
     ///   - key: the lock's key. Its value names the owner.
+    ///   - owner: a name for people, such as the host's. A random suffix follows it, so equal names exclude each other.
     ///   - ttl: how long the lock outlives a holder that dies. Below 5 s, a failover may cost the holder its lock.
     ///   - wait: how long to wait for the lock; zero = try once; nil = for ever.
     ///   - durability: what the lock needs of the disks; nil = as the store is configured.
@@ -44,41 +103,33 @@ extension KeyValueStore {
     ///   before `body` ended; otherwise what `body` throws, or as `set`.
     public func withLock<Output: Sendable>(
         _ key: some ByteRepresentable,
+        owner: String? = nil,
         ttl: Duration = .seconds(10),
         wait: Duration? = nil,
         durability: WriteOptions.Durability? = nil,
         _ body: @escaping @Sendable (HeldLock) async throws -> Output
     ) async throws -> Output {
-        try KeyOperation.check(ttl: ttl)
-        let holder = LockHolder(store: self, key: key.bytes, ttl: ttl, durability: durability)
-        let lock = try await holder.acquire(wait: wait)
-        // The renewals go on while a cancelled body ends, so they are no child task.
-        let keeper = Task { await holder.keep(lock) }
-        let (result, loss) = await withTaskGroup(of: Result<Output, any Error>?.self) { group in
+        let lock = try await acquireLock(key, owner: owner, ttl: ttl, wait: wait, durability: durability)
+        let result = await withTaskGroup(of: Result<Output, any Error>?.self) { group in
             group.addTask {
-                _ = await keeper.value
+                _ = await lock.renewals.value
                 return nil
             }
             group.addTask {
                 do { return .success(try await body(lock)) } catch { return .failure(error) }
             }
             let first = await group.next()!
-            let isHeld = lock.isHeld
-            keeper.cancel()
-            group.cancelAll()
+            lock.renewals.cancel()
+            if !lock.isReleased.load(ordering: .relaxed) { group.cancelAll() }
             let second = await group.next()!
-            return ((first ?? second)!, isHeld ? nil : await keeper.value ?? holder.lost(LockHolder.notRenewed))
+            return (first ?? second)!
         }
-        let heldUntil = lock.heldUntil
-        lock.giveUp()
-        let wasOwner = await holder.release()
-        if let loss { throw loss }
-        if wasOwner == false, .now < heldUntil { throw holder.lost(LockHolder.notOwner) }
+        try await lock.release()
         return try result.get()
     }
 }
 
-/// The calls of one `withLock`.
+/// The calls of one owner of a lock.
 ///
 /// The primary starts a time to live when it executes a request, and its answer may come much later. So the holder
 /// counts its time from the moment at which it sent the request.
@@ -91,11 +142,7 @@ private struct LockHolder: Sendable {
     let key: [UInt8]
     let ttl: Duration
     let durability: WriteOptions.Durability?
-    private let owner = (0..<2).map { _ in String(UInt64.random(in: 1 << 60 ... .max), radix: 16) }.joined().bytes
-
-    init(store: any KeyValueStore, key: [UInt8], ttl: Duration, durability: WriteOptions.Durability?) {
-        (self.store, self.key, self.ttl, self.durability) = (store, key, ttl, durability)
-    }
+    let owner: [UInt8]
 
     /// The part of the time to live that the holder uses. The rest is its time to stop.
     private var usable: Duration { ttl * 0.9 }
@@ -103,7 +150,7 @@ private struct LockHolder: Sendable {
 
     func lost(_ cause: String) -> ShardKVError { ShardKVError(.aborted, "the lock is lost: \(cause)") }
 
-    func acquire(wait: Duration?) async throws(ShardKVError) -> HeldLock {
+    func acquire(wait: Duration?) async throws(ShardKVError) -> LockLease {
         let end = wait.map { ContinuousClock.now + $0 }
         var (ticket, retries, mayOwn) = (0 as UInt64, Retries(), false)
         do throws(ShardKVError) {
@@ -142,22 +189,22 @@ private struct LockHolder: Sendable {
 
     /// After a long wait the holder cannot know when the lock became its own, so it renews the lock first.
     /// - Returns: nil = the caller must ask for the lock again.
-    private func confirm(_ token: Entry.Version, sent: ContinuousClock.Instant) async throws(ShardKVError) -> HeldLock?
+    private func confirm(_ token: Entry.Version, sent: ContinuousClock.Instant) async throws(ShardKVError) -> LockLease?
     {
-        if .now < sent + renewalInterval { return HeldLock(token: token, end: sent + usable) }
+        if .now < sent + renewalInterval { return LockLease(token: token, end: sent + usable) }
         let renewed = ContinuousClock.now
         do { guard try await renew(timeout: nil) else { return nil } } catch {
             if error.isTemporary { return nil }
             throw error
         }
-        let lock = HeldLock(token: token, end: renewed + usable)
+        let lock = LockLease(token: token, end: renewed + usable)
         guard lock.isHeld else { throw lost("a call took longer than its TTL of \(ttl); raise the TTL") }
         return lock
     }
 
     /// Renews the lock until it is lost, or the task is cancelled.
     /// - Returns: why it is lost; nil = the task was cancelled.
-    func keep(_ lock: HeldLock) async -> ShardKVError? {
+    func keep(_ lock: LockLease) async -> ShardKVError? {
         var (retries, cause) = (Retries(), Self.notRenewed)
         while true {
             do { try await Task.sleep(until: lock.heldUntil - usable + renewalInterval) } catch { return nil }

@@ -26,6 +26,17 @@ extension KeyValueStore {
         return try Value.decode(await get(key.bytes, options: options))
     }
 
+    /// Whether a key has a value. The value is not transferred.
+    /// - Throws: as `get`.
+    public func exists(
+        _ key: some ByteRepresentable,
+        staleAllowed: Bool = false,
+        timeout: Duration? = nil
+    ) async throws(ShardKVError) -> Bool {
+        let options = ReadOptions(staleAllowed: staleAllowed, timeout: timeout, omitsValue: true)
+        return try await getEntry(key.bytes, options: options) != nil
+    }
+
     /// The value of a key with its version and the rest of its time to live; nil if it has none.
     /// - Throws: as `get`.
     public func getEntry(

@@ -15,10 +15,17 @@ struct Retries {
 extension ShardKVError {
     package static var cancelled: ShardKVError { ShardKVError(.cancelled, "the call was cancelled") }
 
+    /// No node of the client's cluster has answered, but a server that the client refuses has.
+    private var isClusterReplaced: Bool {
+        replicaFailures.contains(where: \.isWrongPeer)
+            && replicaFailures.allSatisfy { $0.code == .unavailable && !$0.isTransient }
+    }
+
     /// The same call may succeed later, without anybody's help.
     var isTemporary: Bool {
         switch code {
-        case .unavailable, .deadlineExceeded, .aborted, .notFound, .unknown: true
+        case .unavailable: !isClusterReplaced
+        case .deadlineExceeded, .aborted, .notFound, .unknown: true
         case .resourceExhausted: isRetryBudgetExhausted || replicaFailures.last?.isTransient == true
         default: false
         }

@@ -68,7 +68,7 @@ extension ShardKVClient {
         /// False = without the budget for retries, to show what it is for.
         package var limitsRetries = true
 
-        /// The defaults, with the given shard map.
+        /// The defaults, with the given shard map. It reads no environment variables.
         public init(shardMap: ShardMapSource) {
             self.shardMap = shardMap
         }

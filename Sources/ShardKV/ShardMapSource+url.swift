@@ -1,8 +1,3 @@
-#if canImport(Glibc)
-    internal import Glibc
-#elseif canImport(Musl)
-    internal import Musl
-#endif
 internal import KVSharding
 
 extension ShardMapSource {
@@ -17,15 +12,8 @@ extension ShardMapSource {
     /// - Throws: INVALID_ARGUMENT for any other text.
     public init(url: String) throws(ShardKVError) { try self.init(url: url, named: "the URL") }
 
-    /// The servers of the environment variable `SHARDKV_URL`. Nil if it is not set, or empty.
-    /// - Throws: INVALID_ARGUMENT if it is not such a URL.
-    public static func fromEnvironment() throws(ShardKVError) -> ShardMapSource? {
-        guard let url = getenv("SHARDKV_URL").map({ String(cString: $0) }), !url.isEmpty else { return nil }
-        return try ShardMapSource(url: url, named: "SHARDKV_URL")
-    }
-
     /// The error does not show the URL, which may have a password.
-    private init(url: String, named name: String) throws(ShardKVError) {
+    init(url: String, named name: String) throws(ShardKVError) {
         var list = url.dropFirst(Self.scheme.count)
         let query = ["?routed=true", "?routed=false"].first { list.hasSuffix($0) } ?? ""
         list.removeLast(query.count)
@@ -42,24 +30,5 @@ extension ShardMapSource {
             throw ShardKVError(.invalidArgument, message)
         }
         self = .servers(servers, routed: query == "?routed=true")
-    }
-}
-
-extension ShardKVClient.Configuration {
-    /// The defaults, with the servers of a URL such as `shardkv://a:9000,b:9000`.
-    /// - Parameter url: nil = that of the environment variable `SHARDKV_URL`, or else `shardkv://127.0.0.1:9000`.
-    /// - Throws: INVALID_ARGUMENT if it is not such a URL.
-    public init(url: String? = nil) throws(ShardKVError) {
-        let source = if let url { try ShardMapSource(url: url) } else { try ShardMapSource.fromEnvironment() }
-        self.init(shardMap: source ?? .local)
-    }
-}
-
-extension ShardKVClient {
-    /// A client with the default configuration, for the servers of a URL such as `shardkv://a:9000,b:9000`.
-    /// - Parameter url: nil = that of the environment variable `SHARDKV_URL`, or else `shardkv://127.0.0.1:9000`.
-    /// - Throws: INVALID_ARGUMENT if it is not such a URL.
-    public convenience init(url: String? = nil) throws(ShardKVError) {
-        try self.init(configuration: Configuration(url: url))
     }
 }

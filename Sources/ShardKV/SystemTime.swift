@@ -2,6 +2,8 @@
     internal import Glibc
 #elseif canImport(Musl)
     internal import Musl
+#else
+    internal import Darwin
 #endif
 internal import KVClient
 

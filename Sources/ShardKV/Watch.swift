@@ -62,7 +62,8 @@ public struct Watch: AsyncSequence, Sendable {
         fileprivate var isExistingComplete = false
 
         /// Waits for the next event. It is never nil.
-        /// - Throws: CANCELLED if the task is cancelled or the client is closed; UNAUTHENTICATED or PERMISSION_DENIED.
+        /// - Throws: CANCELLED if the task is cancelled or the client is closed; UNAUTHENTICATED or PERMISSION_DENIED;
+        ///   UNAVAILABLE if only servers of another cluster answer, or servers with which TLS fails.
         public mutating func next(isolation actor: isolated (any Actor)?) async throws(ShardKVError) -> Event? {
             try await next(endsWithExisting: false)
         }

@@ -1,5 +1,4 @@
 import ArgumentParser
-import Glibc
 import KVConnections
 import KVSharding
 import KVWire
@@ -123,10 +122,8 @@ struct ClientOptions: ParsableArguments {
                 if let url { return try ShardMapSource(url: url) }
                 if let nodes, nodes.contains("/") { return try ShardMapSource(url: nodes) }
                 if let nodes { return .servers(nodes.split(separator: ",").map(String.init)) }
-                if let source = try ShardMapSource.fromEnvironment() { return source }
+                return try ClientVariables.ofProcess.source()
             } catch { throw CommandFailure(error) }
-            let path = getenv("SHARDKV_SHARDMAP").map { String(cString: $0) } ?? ""
-            return path.isEmpty ? nil : .file(path: path)
         }
     }
 

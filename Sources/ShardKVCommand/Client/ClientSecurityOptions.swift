@@ -1,5 +1,4 @@
 import ArgumentParser
-import Glibc
 import KVSharding
 import ShardKV
 
@@ -49,37 +48,24 @@ struct ClientSecurityOptions: ParsableArguments {
 
     /// Nil = without TLS.
     var tlsOptions: ShardKVClient.TLS? {
-        let authorities = tlsCa ?? Self.environment("SHARDKV_TLS_CA")
-        let certificate = tlsCertificate ?? Self.environment("SHARDKV_TLS_CERTIFICATE")
-        guard tls || authorities != nil || certificate != nil || tlsServerName != nil else { return nil }
-        return ShardKVClient.TLS(
-            authorities: authorities,
-            certificate: certificate,
-            key: tlsKey ?? Self.environment("SHARDKV_TLS_KEY"),
-            serverName: tlsServerName
-        )
+        let given = ShardKVClient.TLS(authorities: tlsCa, certificate: tlsCertificate, serverName: tlsServerName)
+        var options = ClientVariables.ofProcess.tls(completing: tls || given != ShardKVClient.TLS() ? given : nil)
+        if let tlsKey { options?.key = tlsKey }
+        return options
     }
 
     func token() throws(CommandFailure) -> ShardKVClient.Token? {
+        guard let tokenFile else {
+            do throws(ShardKVError) { return try ClientVariables.ofProcess.token() } catch {
+                throw CommandFailure(error.message)
+            }
+        }
         let text: String
-        let source: String
-        if let tokenFile {
-            source = tokenFile
-            do throws(ShardMapError) {
-                text = String(decoding: try FileSnapshot(path: tokenFile).content, as: UTF8.self)
-            } catch { throw CommandFailure(error.summary) }
-        } else if let value = Self.environment("SHARDKV_TOKEN") {
-            (source, text) = ("SHARDKV_TOKEN", value)
-        } else {
-            return nil
-        }
+        do throws(ShardMapError) {
+            text = String(decoding: try FileSnapshot(path: tokenFile).content, as: UTF8.self)
+        } catch { throw CommandFailure(error.summary) }
         do throws(ShardKVError) { return try ShardKVClient.Token(text) } catch {
-            throw CommandFailure("\(source): \(error.message)")
+            throw CommandFailure("\(tokenFile): \(error.message)")
         }
-    }
-
-    /// Nil = not set, or empty.
-    private static func environment(_ name: String) -> String? {
-        getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 }

@@ -48,6 +48,19 @@ import Testing
         #expect(store.count == 0)
     }
 
+    @Test func aHandleNamesItsOwnerAndExcludesTheSameName() async throws {
+        let lock = try await store.acquireLock("lock", owner: "ada", ttl: long)
+        #expect(try await store.get("lock", as: String.self) == lock.owner)
+        #expect(lock.owner.hasPrefix("ada/") && lock.isHeld)
+        #expect(await code { _ = try await store.acquireLock("lock", owner: "ada", wait: .zero) } == .deadlineExceeded)
+        try await lock.release()
+        let next = try await store.acquireLock("lock", owner: "ada", ttl: long, wait: .zero)
+        try await lock.release()
+        #expect(!lock.isHeld && next.token > lock.token && store.count == 1)
+        try await store.delete("lock")
+        #expect(await code { try await next.release() } == .aborted)
+    }
+
     @Test func aBodyThatThrowsReleasesTheLock() async throws {
         let held = Mutex<HeldLock?>(nil)
         await #expect(throws: CancellationError.self) {

@@ -2,6 +2,25 @@ import ShardKV
 import Testing
 
 struct URLTests {
+    @Test func argumentsWinOverVariables() throws {
+        let values = ["SHARDKV_URL": "shardkv://a", "SHARDKV_TLS_CA": "a.pem", "SHARDKV_TLS_KEY": "a.key"]
+        let variables = ClientVariables { values[$0] ?? "" }
+        let implicit = try ShardKVClient.Configuration(url: nil, ca: nil, token: nil, variables: variables)
+        let explicit = try ShardKVClient.Configuration(
+            url: "shardkv://b",
+            ca: "b.pem",
+            token: nil,
+            variables: variables
+        )
+        #expect(implicit.tls == ShardKVClient.TLS(authorities: "a.pem", key: "a.key"))
+        #expect(explicit.tls == ShardKVClient.TLS(authorities: "b.pem", key: "a.key"))
+        guard case .servers(["a:9000"], _) = implicit.shardMap, case .servers(["b:9000"], _) = explicit.shardMap else {
+            throw CancellationError()
+        }
+        let error = #expect(throws: ShardKVError.self) { try ClientVariables { _ in "secret" }.token() }
+        #expect(error?.message.hasPrefix("SHARDKV_TOKEN: invalid token") == true)
+    }
+
     @Test(arguments: [
         ("shardkv://a:1,b:2", ["a:1", "b:2"]), ("SHARDKV://a/", ["a:9000"]),
         ("shardkv://a?routed=false", ["a:9000"]), ("shardkv://[::1],[::2]:7", ["[::1]:9000", "[::2]:7"]),

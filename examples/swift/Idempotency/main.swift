@@ -15,7 +15,8 @@ func deposit(_ store: any KeyValueStore, account: String, amount: Int64, key: St
 
 let arguments = CommandLine.arguments
 if arguments.count == 4, let amount = Int64(arguments[2]) {
-    var configuration = try ShardKVClient.Configuration(url: nil)
+    // Reads SHARDKV_URL or SHARDKV_SHARDMAP, SHARDKV_TLS_CA and SHARDKV_TOKEN.
+    var configuration = try ShardKVClient.Configuration()
     configuration.timeout = .seconds(10)
     let client = try ShardKVClient(configuration: configuration)
     print(try await deposit(client, account: arguments[1], amount: amount, key: arguments[3]))

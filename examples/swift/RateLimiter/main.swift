@@ -9,7 +9,8 @@ func admit(_ store: any KeyValueStore, user: String, limit: Int64) async throws 
 
 let arguments = CommandLine.arguments
 if arguments.count == 3, let limit = Int64(arguments[2]) {
-    var configuration = try ShardKVClient.Configuration(url: nil)
+    // Reads SHARDKV_URL or SHARDKV_SHARDMAP, SHARDKV_TLS_CA and SHARDKV_TOKEN.
+    var configuration = try ShardKVClient.Configuration()
     configuration.timeout = .seconds(10)
     let client = try ShardKVClient(configuration: configuration)
     print(try await admit(client, user: arguments[1], limit: limit))

@@ -1,0 +1,72 @@
+#if canImport(Glibc)
+    internal import Glibc
+#elseif canImport(Musl)
+    internal import Musl
+#else
+    internal import Darwin
+#endif
+
+/// The environment variables that all clients and commands read. Explicit arguments win over them.
+package struct ClientVariables: Sendable {
+    package static let ofProcess = ClientVariables { getenv($0).map { String(cString: $0) } }
+
+    private let read: @Sendable (String) -> String?
+
+    package init(_ read: @escaping @Sendable (String) -> String?) { self.read = read }
+
+    /// Nil = not set, or empty.
+    private subscript(name: String) -> String? { read(name).flatMap { $0.isEmpty ? nil : $0 } }
+
+    package func source() throws(ShardKVError) -> ShardMapSource? {
+        if let url = self["SHARDKV_URL"] { return try ShardMapSource(url: url, named: "SHARDKV_URL") }
+        return self["SHARDKV_SHARDMAP"].map { .file(path: $0) }
+    }
+
+    /// Fills in the files that `given` lacks.
+    /// - Returns: nil = neither asks for TLS.
+    package func tls(completing given: ShardKVClient.TLS?) -> ShardKVClient.TLS? {
+        var tls = given ?? ShardKVClient.TLS()
+        tls.authorities = tls.authorities ?? self["SHARDKV_TLS_CA"]
+        tls.certificate = tls.certificate ?? self["SHARDKV_TLS_CERTIFICATE"]
+        tls.key = tls.key ?? self["SHARDKV_TLS_KEY"]
+        return given == nil && tls.authorities == nil && tls.certificate == nil ? nil : tls
+    }
+
+    package func token() throws(ShardKVError) -> ShardKVClient.Token? {
+        guard let text = self["SHARDKV_TOKEN"] else { return nil }
+        do throws(ShardKVError) { return try ShardKVClient.Token(text) } catch {
+            throw ShardKVError(.invalidArgument, "SHARDKV_TOKEN: \(error.message)")
+        }
+    }
+}
+
+extension ShardKVClient.Configuration {
+    /// The defaults, with the cluster and credentials of the arguments, or else of the environment.
+    ///
+    /// `SHARDKV_TLS_CERTIFICATE` and `SHARDKV_TLS_KEY` name the files of a client certificate.
+    /// - Parameters:
+    ///   - url: such as `shardkv://a:9000,b:9000`. Nil = `SHARDKV_URL`, or else the map file in `SHARDKV_SHARDMAP`, or
+    ///     else `shardkv://127.0.0.1:9000`.
+    ///   - ca: the path of the CA's PEM file, which turns TLS on. Nil = `SHARDKV_TLS_CA`.
+    ///   - token: as `shardkv token` printed it. Nil = `SHARDKV_TOKEN`.
+    /// - Throws: INVALID_ARGUMENT for a malformed URL or token.
+    public init(url: String? = nil, ca: String? = nil, token: String? = nil) throws(ShardKVError) {
+        try self.init(url: url, ca: ca, token: token, variables: .ofProcess)
+    }
+
+    package init(url: String?, ca: String?, token: String?, variables: ClientVariables) throws(ShardKVError) {
+        let source = if let url { try ShardMapSource(url: url) } else { try variables.source() }
+        self.init(shardMap: source ?? .local)
+        tls = variables.tls(completing: ca.map { ShardKVClient.TLS(authorities: $0) })
+        if let token { self.token = try ShardKVClient.Token(token) } else { self.token = try variables.token() }
+    }
+}
+
+extension ShardKVClient {
+    /// A client with the configuration that ``Configuration/init(url:ca:token:)`` makes from these arguments and the
+    /// environment.
+    /// - Throws: INVALID_ARGUMENT for a malformed URL or token, or a file that cannot be used.
+    public convenience init(url: String? = nil, ca: String? = nil, token: String? = nil) throws(ShardKVError) {
+        try self.init(configuration: Configuration(url: url, ca: ca, token: token))
+    }
+}
