@@ -44,6 +44,7 @@ let package = Package(
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         .target(name: "CLinux"),
         .systemLibrary(name: "CEdit", pkgConfig: "libedit", providers: [.apt(["libedit-dev"])]),
+        .systemLibrary(name: "CSubreaper"),
         .module("KVCore"),
 
         // Layer 2
@@ -99,7 +100,7 @@ let package = Package(
             [
                 "CEdit", "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry",
                 "KVDiskLog", "KVNode", "KVEventLoop", "KVClient", "KVConnections", "ShardKV", "ShardKVServer",
-                .argumentParser, .histogram, .logging, .nioCore, .nioPosix,
+                "CSubreaper", .argumentParser, .histogram, .logging, .nioCore, .nioPosix,
             ]
         ),
         // Plays faulty clusters to clients under development, and judges what they do.

@@ -48,6 +48,7 @@ struct RootCommand: AsyncParsableCommand {
         let variables = words.first == ServerCommand.configuration.commandName ? ServerVariables() : nil
         if let variables { words.insert(contentsOf: variables.options, at: 1) }
         do {
+            if words.first == LockSupervisor.word { try LockSupervisor.run(Array(words.dropFirst())) }
             if let fault = UsageAdvice.unknownCommand(in: words) {
                 throw CommandFailure(fault, exitCode: ExitCode.validationFailure.rawValue)
             }

@@ -12,8 +12,8 @@ struct LockCommand: AsyncParsableCommand {
         discussion: """
             It waits for its turn, renews the lock while the command runs, and releases it. The command finds the fencing \
             token in SHARDKV_LOCK_TOKEN. If the lock is lost, the command gets SIGTERM, and SIGKILL 5 % of the TTL \
-            later. If shardkv is killed, so is the command. These signals also reach the command's children, unless \
-            standard input is a terminal.
+            later. If shardkv is killed, so is the command. These signals reach all the command's descendants, even \
+            daemons, unless they run as another user.
 
             EXIT CODE
               That of the command · 75 the wait is over · 76 the lock was lost · 127 the command cannot be run · 2 \
@@ -30,6 +30,9 @@ struct LockCommand: AsyncParsableCommand {
 
     @Argument(parsing: .postTerminator, help: "The program, and its arguments.")
     var command: [String] = []
+
+    @Option(help: "A name for this holder, which waiters and shardkv get show.")
+    var owner: String?
 
     @Option(help: "How long the lock outlives a holder that dies.")
     var ttl = Duration.seconds(10)
@@ -78,7 +81,8 @@ struct LockCommand: AsyncParsableCommand {
         }
         return try await options.withAccess(configure) { access in
             do {
-                return try await access.store.withLock(RawArgument.bytes(of: name), ttl: ttl, wait: wait) { lock in
+                let key = RawArgument.bytes(of: name)
+                return try await access.store.withLock(key, owner: owner, ttl: ttl, wait: wait) { lock in
                     try await program.run(environment: ["SHARDKV_LOCK_TOKEN": "\(lock.token)"])
                 }
             } catch let error as ShardKVError where error.replicaFailures.isEmpty {

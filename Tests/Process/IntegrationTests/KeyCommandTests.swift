@@ -52,10 +52,11 @@ extension ProcessTests {
             func lock(_ script: String, _ options: String...) throws -> RunningProcess {
                 try start(["lock", "job"] + options + ["--", "sh", "-c", script], cluster)
             }
-            /// Starts a holder whose command has a child.
+            /// Starts a holder whose command leaves an orphan in another session.
             func hold(ttl: String) async throws -> (holder: RunningProcess, isAlive: () -> Bool) {
                 let path = cluster.directory.appendingPathComponent(UUID().uuidString).path
-                let holder = try lock("sleep 300 & echo $! >\(path).new; mv \(path).new \(path); wait", "--ttl", ttl)
+                let script = "(setsid sleep 300 & echo $! >\(path).new); mv \(path).new \(path); sleep 300"
+                let holder = try lock(script, "--ttl", ttl)
                 try await eventually("the command runs") { FileManager.default.fileExists(atPath: path) }
                 let child = try String(contentsOfFile: path, encoding: .utf8).dropLast()
                 return (holder, { access("/proc/\(child)/fd/1", F_OK) == 0 })
