@@ -1,5 +1,5 @@
 internal import KVCore
-internal import KVWire
+package import KVWire
 
 // The library's values as the messages of kv.proto, and back.
 
@@ -45,7 +45,7 @@ extension GetRequest {
 }
 
 extension Entry {
-    init?(_ response: GetResponse) {
+    package init?(_ response: GetResponse) {
         guard response.wasFound else { return nil }
         self.init(response.value, response.ttlMillisecondsRemaining, response.version)
     }

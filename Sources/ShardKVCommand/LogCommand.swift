@@ -35,9 +35,11 @@ struct LogCommand: ParsableCommand {
         @Argument(help: "The directory.", completion: .directory)
         var directory: String
 
+        @OptionGroup var json: JSONOption
+
         func run() throws {
             let report = try Self.read(directory)
-            print(report.text, terminator: "")
+            try json.print(Document(report), or: report.text)
             for fault in report.faults { StandardStream.note(CommandFailure("\(fault)").line) }
             if !report.faults.isEmpty { throw ExitCode(2) }
         }
@@ -51,6 +53,30 @@ struct LogCommand: ParsableCommand {
                 throw CommandFailure("\(directory): \(error)")
             }
         }
+    }
+}
+
+/// What `log check --json` prints.
+private struct Document: Encodable {
+    struct File: Encodable {
+        let name: String
+        let records: Int
+        let tombstones: Int
+        let bytes: Int
+    }
+
+    let node: String
+    let cluster: String
+    let closedCleanly: Bool
+    let files: [File]
+    let faults: [String]
+
+    init(_ report: RecoveryReport) {
+        (node, cluster, closedCleanly) = (report.identity.node, report.identity.cluster, report.wasClosed)
+        files = report.files.map {
+            File(name: $0.name, records: $0.records, tombstones: $0.tombstones, bytes: $0.bytes)
+        }
+        faults = report.faults.map { "\($0)" }
     }
 }
 

@@ -22,12 +22,23 @@ extension ShardMapCommand {
 
         @OptionGroup var input: File
 
+        @OptionGroup var json: JSONOption
+
+        private struct Document: Encodable {
+            let valid: Bool
+            var faults: [String] = []
+            var notes: [String] = []
+        }
+
         func run() throws {
-            let map = try input.load()
-            try StandardStream.output.write("\(input.file): valid: \(ShardMapReport(map).summary)\n")
-            for exposure in map.exposures {
-                try StandardStream.output.write("note: \(Problem.exposed(exposure).text)\n")
+            let result = Result { () throws(ShardMapError) in try ShardMap(path: input.file) }
+            if case .failure(let error) = result {
+                try json.print(Document(valid: false, faults: error.faults.map { "\($0)" }))
             }
+            let map = try ShardMapCommand.orFaults { () throws(ShardMapError) in try result.get() }
+            let notes = map.exposures.map { Problem.exposed($0).text }
+            let text = "\(input.file): valid: \(ShardMapReport(map).summary)\n" + notes.map { "note: \($0)\n" }.joined()
+            try json.print(Document(valid: true, notes: notes), or: text)
         }
     }
 }

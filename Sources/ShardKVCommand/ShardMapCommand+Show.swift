@@ -18,10 +18,31 @@ extension ShardMapCommand {
 
         @OptionGroup var input: File
 
+        @OptionGroup var json: JSONOption
+
+        private struct Node: Encodable {
+            let name: String
+            let address: String?
+            let zone: String?
+            let shards: [Int]
+        }
+
+        private struct Document: Encodable {
+            let nodes: [Node]
+            /// The members of each shard, beginning with shard 1.
+            let shards: [[String]]
+        }
+
         func run() throws {
             let map = try input.load()
-            try StandardStream.output.write(
-                nodes ? map.nodeNames.map { $0 + "\n" }.joined() : ShardMapReport(map).text
+            var hosted: [String: [Int]] = [:]
+            for shard in map.shards { for name in map.members(of: shard) { hosted[name, default: []].append(shard) } }
+            let list = map.nodeNames.map {
+                Node(name: $0, address: map.nodes[$0]?.description, zone: map.zones[$0], shards: hosted[$0] ?? [])
+            }
+            try json.print(
+                Document(nodes: list, shards: map.shards.map { map.members(of: $0) }),
+                or: nodes ? map.nodeNames.map { $0 + "\n" }.joined() : ShardMapReport(map).text
             )
         }
     }

@@ -29,6 +29,8 @@ struct BackupCommand: AsyncParsableCommand {
     @Argument(help: "The directory.", completion: .directory)
     var directory: String
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     @OptionGroup var transferOptions: TransferOptions
@@ -52,7 +54,7 @@ struct BackupCommand: AsyncParsableCommand {
                 return count
             }
         }
-        print("\(count) records in \(directory)")
+        try json.print(["records": count], or: "\(count) records in \(directory)\n")
     }
 
     /// Shards move, and nodes end. Then a new snapshot of the shard replaces what was read.

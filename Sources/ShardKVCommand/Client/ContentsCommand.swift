@@ -23,6 +23,8 @@ struct ContentsCommand: AsyncParsableCommand {
     @Argument(parsing: .allUnrecognized, help: ArgumentHelp("The shard's number, from 1.", valueName: "shard"))
     var words: [String] = []
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -43,13 +45,16 @@ struct ContentsCommand: AsyncParsableCommand {
     func run() async throws {
         try await options.withClient { client throws(CommandFailure) in
             try await ShardReader(client, options).read(shard) { records throws(CommandFailure) in
-                try StandardStream.output.write(records.flatMap(Self.line))
+                try StandardStream.output.write(records.flatMap(line))
             }
         }
     }
 
-    private static func line(_ record: ShardValue) -> [UInt8] {
+    private func line(_ record: ShardValue) -> [UInt8] {
         let ttl = record.ttlMillisecondsRemaining
+        if json.isOn {
+            return KeyDocument(key: record.key, value: record.value, ttl: ttl == 0 ? nil : .milliseconds(ttl)).jsonLine
+        }
         return Quoting.quoted(record.key) + [UInt8(ascii: " ")] + Quoting.quoted(record.value)
             + Array(" \(ttl == 0 ? "none" : "\(ttl)")\n".utf8)
     }

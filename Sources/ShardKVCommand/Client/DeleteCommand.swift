@@ -41,6 +41,8 @@ struct DeleteCommand: AsyncParsableCommand {
 
     @OptionGroup var durability: DurabilityOption
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -58,7 +60,10 @@ struct DeleteCommand: AsyncParsableCommand {
             guard let key else { return try await deleteAll(access) }
             let delete = KeyOperation.delete(RawArgument.bytes(of: key), if: conditions.condition, returnsValue: get)
             let result = try await access.perform(delete)
+            try json.print(KeyDocument(delete, result))
             if result.isRefused { throw CommandFailure.conditionFailed }
+            if get, result.value == nil { throw CommandFailure.notFound }
+            if json.isOn { return }
             if get { return try StandardStream.output.writeValue(result.value) }
             if !result.wasFound { StandardStream.note("the key had no value") }
         }
@@ -80,11 +85,13 @@ struct DeleteCommand: AsyncParsableCommand {
             if batch.count == Self.batchCount { try await deleteBatch() }
         }
         try await deleteBatch()
+        try json.print(["deleted": count])
     }
 
     private func confirm(count: Int) throws(CommandFailure) {
         guard count > 0 else {
             StandardStream.note("there is no such key")
+            try json.print(["deleted": 0])
             throw CommandFailure("", exitCode: 0)
         }
         let keys = (count == 1 ? "1 key" : "\(count) keys") + (prefix.map { " with the prefix '\($0)'" } ?? "")

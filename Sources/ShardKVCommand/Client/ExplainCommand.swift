@@ -25,6 +25,8 @@ struct ExplainCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     func run() async throws {
@@ -55,6 +57,10 @@ struct ExplainCommand: AsyncParsableCommand {
         let map = try await client.fetchShardMap(timeout: options.plainTimeout)
         let isAnswered = records.values.contains { if case .success = $0 { true } else { false } }
         let routed = Set(records.keys.filter(client.isRouted))
+        if json.isOn {
+            let document = Document(explanation, map, records, routed: routed)
+            return (String(decoding: document.jsonLine, as: UTF8.self), isAnswered)
+        }
         return (text(explanation, map, records, routed: routed), isAnswered)
     }
 
@@ -131,5 +137,56 @@ struct ExplainCommand: AsyncParsableCommand {
             "cost \((next.cost / 1000).fixed(decimals: 2)) = latency in ms × (1 + \(next.inFlight) under way + load \(next.load))"
         return "the cheaper of two random replicas, \(cost)"
             + (left.isEmpty ? "" : "; \(left.joined(separator: ", ")) is ejected")
+    }
+}
+
+/// What `explain --json` prints.
+private struct Document: Encodable {
+    struct Replica: Encodable {
+        let node: String
+        let address: String?
+        let routed: Bool
+        let latencyUs: Int
+        let ejectedMs: UInt64?
+        var record: KeyDocument?
+        var error: String?
+    }
+
+    let hash: UInt32
+    let shard: Int
+    let mapMembers: [String]
+    let view: String?
+    let joining: [String]
+    /// The primary comes first, if the view is known.
+    let replicas: [Replica]
+    let readOrder: [String]
+
+    init(
+        _ explanation: Explanation,
+        _ map: ShardMap,
+        _ records: [String: Result<GetResponse, ShardKVError>],
+        routed: Set<String>
+    ) {
+        (hash, shard, mapMembers) = (explanation.hash, explanation.shard, explanation.mapMembers)
+        view = explanation.view.map { "\($0.number)" }
+        joining = explanation.view?.joining.map(\.node) ?? []
+        readOrder = explanation.order
+        replicas = explanation.replicas.map { known in
+            var replica = Replica(
+                node: known.node,
+                address: map.nodes[known.node]?.description,
+                routed: routed.contains(known.node),
+                latencyUs: Int(known.latencyMicroseconds),
+                ejectedMs: known.ejectedMilliseconds
+            )
+            switch records[known.node] {
+            case nil: break
+            case .failure(let error): replica.error = "\(error)"
+            case .success(let response):
+                let entry = Entry(response)
+                replica.record = KeyDocument(key: nil, version: entry?.version, ttl: entry?.ttl, found: entry != nil)
+            }
+            return replica
+        }
     }
 }

@@ -35,6 +35,8 @@ struct GetCommand: AsyncParsableCommand {
 
     @OptionGroup var durability: DurabilityOption
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -45,13 +47,18 @@ struct GetCommand: AsyncParsableCommand {
     func run() async throws {
         let key = RawArgument.bytes(of: key)
         let value = try await options.withAccess(durability.apply, staleAllowed: stale) { access in
-            guard showTtl || showVersion || touch != nil else { return try await access.get(key) }
+            guard json.isOn || showTtl || showVersion || touch != nil else { return try await access.get(key) }
             let entry = try await entry(of: key, access)
             if let entry, showVersion { StandardStream.note("version \(entry.version)") }
             if let entry, showTtl { StandardStream.note("ttl \(TimeToLive(entry.ttl))") }
+            let isFound = entry != nil
+            try json.print(
+                KeyDocument(key: key, value: entry?.value, version: entry?.version, ttl: entry?.ttl, found: isFound)
+            )
             return entry?.value
         }
-        try StandardStream.output.writeValue(value)
+        if value == nil { throw CommandFailure.notFound }
+        if !json.isOn { try StandardStream.output.writeValue(value) }
     }
 
     private func entry(of key: [UInt8], _ access: KeyValueAccess) async throws(ShardKVError) -> Entry? {

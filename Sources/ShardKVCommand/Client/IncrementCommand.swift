@@ -35,6 +35,8 @@ struct IncrementCommand: AsyncParsableCommand {
 
     @OptionGroup var durability: DurabilityOption
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -55,6 +57,7 @@ struct IncrementCommand: AsyncParsableCommand {
     func run() async throws {
         let increment = KeyOperation.increment(RawArgument.bytes(of: key), by: amount!, limit: limit, ttl: ttl)
         let result = try await options.withAccess(durability.apply) { try await $0.perform(increment) }
+        try json.print(KeyDocument(increment, result), or: result.isRefused ? "" : "\(result.counter)\n")
         if result.isRefused, let limit {
             let end = result.ttl.map { "; it expires in \($0.shortDescription)" } ?? ""
             throw CommandFailure(
@@ -62,6 +65,5 @@ struct IncrementCommand: AsyncParsableCommand {
                 exitCode: 1
             )
         }
-        try StandardStream.output.write("\(result.counter)\n")
     }
 }

@@ -26,6 +26,8 @@ struct KeysCommand: AsyncParsableCommand {
     @Flag(help: "Print the size of each value in bytes, and a tab, before its key.")
     var sizes = false
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -38,8 +40,12 @@ struct KeysCommand: AsyncParsableCommand {
             var (lines, isEmpty) = ([UInt8](), true)
             for try await item in try access.keys(withPrefix: RawArgument.bytes(of: wanted)) {
                 isEmpty = false
-                if sizes { lines += "\(item.valueBytes)\t".utf8 }
-                lines += Quoting.reply(item.key) + [UInt8(ascii: "\n")]
+                if json.isOn {
+                    lines += KeyDocument(key: item.key, valueBytes: item.valueBytes).jsonLine
+                } else {
+                    if sizes { lines += "\(item.valueBytes)\t".utf8 }
+                    lines += Quoting.reply(item.key) + [UInt8(ascii: "\n")]
+                }
                 guard lines.count >= Self.bufferBytes else { continue }
                 try StandardStream.output.write(lines)
                 lines = []

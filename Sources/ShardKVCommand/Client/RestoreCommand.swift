@@ -34,6 +34,8 @@ struct RestoreCommand: AsyncParsableCommand {
 
     @OptionGroup var durability: DurabilityOption
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     @OptionGroup var transferOptions: TransferOptions
@@ -66,7 +68,7 @@ struct RestoreCommand: AsyncParsableCommand {
         }
         let reason = ifAbsent ? "they have expired, or have a value" : "they have expired"
         let left = count.left > 0 ? ", \(count.left) left out: \(reason)" : ""
-        print("\(count.set) records restored\(left)")
+        try json.print(["restored": count.set, "skipped": count.left], or: "\(count.set) records restored\(left)\n")
     }
 
     private func raiseVersions(

@@ -54,6 +54,8 @@ struct SetCommand: AsyncParsableCommand {
 
     @OptionGroup var durability: DurabilityOption
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -93,13 +95,14 @@ struct SetCommand: AsyncParsableCommand {
         }
         let (key, condition) = (RawArgument.bytes(of: key), ifAbsent ? .absent : conditions.condition)
         var set = KeyOperation.set(key, value, ttl: ttl?.duration, keepsTTL: keepTtl, if: condition, returnsValue: get)
-        set.returnsVersion = showVersion
+        set.returnsVersion = showVersion || json.isOn && !replicate
         let result = try await options.withAccess(configure) { access in
             // The client replicates only once it knows the shard's view, and how the servers find a key's shard.
             if replicate { _ = try await access.client.explain(key, timeout: options.plainTimeout) }
             return try await access.perform(set)
         }
-        if let old = result.value { try StandardStream.output.writeValue(old) }
+        try json.print(KeyDocument(set, result))
+        if let old = result.value, !json.isOn { try StandardStream.output.writeValue(old) }
         if result.isRefused { throw CommandFailure.conditionFailed }
         if showVersion, let version = result.version { StandardStream.note("version \(version)") }
     }

@@ -17,11 +17,14 @@ struct TTLCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     func run() async throws {
         let ttl = try await options.withAccess { try await $0.ttl(of: RawArgument.bytes(of: key)) }
-        guard let ttl else { throw CommandFailure.notFound }
-        try StandardStream.output.write("\(ttl.roundedDescription)\n")
+        let document = KeyDocument(key: RawArgument.bytes(of: key), ttl: ttl?.duration, found: ttl != nil)
+        try json.print(document, or: ttl.map { "\($0.roundedDescription)\n" } ?? "")
+        if ttl == nil { throw CommandFailure.notFound }
     }
 }

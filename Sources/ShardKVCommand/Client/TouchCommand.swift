@@ -31,6 +31,8 @@ struct TouchCommand: AsyncParsableCommand {
 
     @OptionGroup var durability: DurabilityOption
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -43,6 +45,7 @@ struct TouchCommand: AsyncParsableCommand {
         let duration = (ttl ?? ttlOption)?.duration
         let touch = KeyOperation.touch(RawArgument.bytes(of: key), ttl: duration, if: conditions.condition)
         let result = try await options.withAccess(durability.apply) { try await $0.perform(touch) }
+        try json.print(KeyDocument(touch, result))
         if result.isRefused { throw CommandFailure.conditionFailed }
         if !result.wasFound { throw CommandFailure("nothing has changed: the key has no value", exitCode: 1) }
     }

@@ -25,7 +25,14 @@ struct TransactCommand: AsyncParsableCommand {
 
     @OptionGroup var durability: DurabilityOption
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
+
+    private struct Document: Encodable {
+        let succeeded: Bool
+        let results: [KeyDocument]
+    }
 
     func validate() throws { _ = try transaction() }
 
@@ -46,7 +53,12 @@ struct TransactCommand: AsyncParsableCommand {
     func run() async throws {
         let transaction = try transaction()
         let outcome = try await options.withAccess(durability.apply) { try await $0.commit(transaction) }
-        try StandardStream.output.writeReply(transaction.replies(outcome).dropFirst().flatMap { Quoting.line([$0]) })
+        let results = zip(outcome.succeeded ? transaction.then : transaction.otherwise, outcome.results)
+        try StandardStream.output.writeReply(
+            json.isOn
+                ? Document(succeeded: outcome.succeeded, results: results.map { KeyDocument($0, $1) }).jsonLine
+                : results.flatMap { Quoting.line([$0.reply($1)]) }
+        )
         if !outcome.succeeded { throw CommandFailure("", exitCode: 1) }
     }
 }

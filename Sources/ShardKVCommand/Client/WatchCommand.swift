@@ -36,6 +36,8 @@ struct WatchCommand: AsyncParsableCommand {
     @Flag(help: "End each line with the change's version.")
     var showVersion = false
 
+    @OptionGroup var json: JSONOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -55,6 +57,7 @@ struct WatchCommand: AsyncParsableCommand {
     }
 
     private func line(_ event: Watch.Event) -> [UInt8] {
+        if json.isOn { return KeyDocument(event).jsonLine }
         let (words, version): ([[UInt8]], Entry.Version?) =
             switch event {
             case .set(let key, let entry):

@@ -46,6 +46,34 @@ extension ProcessTests {
             #expect(try #require(UInt64(replies[0])) < #require(UInt64(replies[2])))
         }
 
+        @Test func jsonHasAnyBytesAndVersionsAsStrings() async throws {
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
+            try await cluster.waitReady()
+            _ = try await cluster.command(["set", "a", "-"], input: [0xff]).finish()
+            let backup = cluster.directory.appending(path: "backup").path
+            let steps: [(command: String, exitCode: Int32, part: String)] = [
+                ("get a", 0, #"{"found":true,"key":"a","value_base64":"/w==","version":""#),
+                ("get b", 1, #"{"found":false,"key":"b"}"#), ("set a 1 --if-absent", 1, #""refused":true"#),
+                ("set a 1", 0, #"{"key":"a","refused":false,"version":""#), ("incr a", 0, #""counter":"2""#),
+                ("keys", 0, #"{"key":"a","value_bytes":1}"#), ("contents 1", 0, #"{"key":"a","value":"2"}"#),
+                ("watch a --existing --count 1", 0, #"{"event":"set","key":"a","value":"2","version":""#),
+                ("explain a", 0, #""record":{"found":true,"version":""#), ("touch a 1h", 0, #""found":true"#),
+                ("ttl a", 0, #""ttl_ms":3"#), ("transact if a absent then delete a else get a", 1, #""value":"2""#),
+                ("backup \(backup)", 0, #"{"records":1}"#), ("log check \(backup)", 0, #""faults":[]"#),
+                ("delete a --get", 0, #""value":"2""#), ("restore \(backup)", 0, #"{"restored":1,"skipped":0}"#),
+                ("delete --all --yes", 0, #"{"deleted":1}"#), ("shardmap check /dev/null", 2, #""valid":false"#),
+                ("shardmap show \(cluster.mapPath)", 0, #""shards":[["n1"]]"#),
+            ]
+            for step in steps {
+                let words = step.command.split(separator: " ").map(String.init) + ["--json"]
+                let isOffline = ["log", "shardmap"].contains(words[0])
+                let result = try await (isOffline ? RunningProcess(words) : start(words, cluster)).finish()
+                #expect(result.exitCode == step.exitCode, "\(step.command): \(result.errors)")
+                #expect(result.text.contains(step.part), "\(step.command)")
+                _ = try JSONSerialization.jsonObject(with: Data(result.output))
+            }
+        }
+
         @Test func aLockedCommandNeverOutlivesItsLock() async throws {
             let cluster = try await Cluster.withTags()
             let client = try cluster.patientClient()
