@@ -14,7 +14,7 @@ def say(line: str) -> None:
 def run_for_leader(client: Client, name: str) -> None:
     while True:
         try:
-            with client.lock("leader", name=name) as lock:
+            with client.lock("leader", owner=name) as lock:
                 say(f"{name} leads with the token {lock.token}")
                 while not lock.lost.wait(1):
                     pass  # Do the leader's work here, and send the token with it.

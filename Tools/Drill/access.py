@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import functools
-import ssl
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -26,13 +24,8 @@ class Access(NamedTuple):
         return Access(cluster.url, cluster.credentials.authority, cluster.credentials.token)
 
     def options(self, **options: Any) -> Options:
-        return Options(tls=_context(self.authority), token=self.token, **options)
+        return Options(tls=self.authority, token=self.token, **options)
 
     def batch_options(self) -> Options:
         """For large batches, which wait for a busy server and do not give up."""
         return self.options(timeout=120, attempt_timeout=5, connect_timeout=10, retry_floor=10_000)
-
-
-@functools.cache
-def _context(authority: Path) -> ssl.SSLContext:
-    return ssl.create_default_context(cafile=authority)

@@ -19,7 +19,7 @@ from harness import ROOT, Cluster, HarnessError, Node, SimulatedDisk, eventually
 from ledger import Kind, Ledger, Violation, check_audit
 from load import BANK_NAMES, Load, audit_of, read_accounts
 
-from shardkv import BatchError, Client, ShardKVError
+from shardkv import BatchError, Client, ShardKVError, ShardMap
 
 SAMPLE_STRIDE = 16
 """After each step one bulk key in so many is read. Nothing rewrites them, so the last check finds any other loss."""
@@ -99,8 +99,8 @@ class Drill:
     def wait_until_shards_take_writes(self) -> None:
         """Writes a key of each shard until that succeeds."""
         access, end = Access.to(self.cluster), monotonic() + self.options.patience
-        with eventually("a node answers", lambda: _connect(access), self.options.patience) as client:
-            shard_map = client.shard_map
+        with Client(access.url, options=access.options(timeout=1, retry_floor=10_000)) as client:
+            shard_map = eventually("a node answers", lambda: _connect(client), self.options.patience)
             candidates = (b"probe:%d" % number for number in range(40 * shard_map.num_shards))
             keys = list({shard_map.shard_of(key): key for key in candidates}.values())
             assert len(keys) == shard_map.num_shards
@@ -155,7 +155,7 @@ def _keep_logs(cluster: Cluster, folder: Path) -> None:
         shutil.copy(log, folder)
 
 
-def _connect(access: Access) -> Client | None:
+def _connect(client: Client) -> ShardMap | None:
     with contextlib.suppress(ShardKVError):
-        return Client(access.url, options=access.options(timeout=1, retry_floor=10_000))
+        return client.connect()
     return None

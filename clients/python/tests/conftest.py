@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +14,10 @@ from servers import small_cluster
 # How long an example takes is the machine's affair, and each run tries the same examples.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
 settings.load_profile("untimed")
+
+# The tests must not reach the cluster of whoever runs them.
+for variable in ("URL", "SHARDMAP", "TOKEN", "TLS_CA", "TLS_CERTIFICATE", "TLS_KEY"):
+    os.environ.pop(f"SHARDKV_{variable}", None)
 
 
 @pytest.fixture

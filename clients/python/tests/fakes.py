@@ -16,7 +16,7 @@ from harness import reserved_port
 
 from shardkv import AsyncClient, Options, Reason, StatusCode, kv_pb2
 from shardkv.connection import Waiter
-from shardkv.frames import ACKNOWLEDGEMENT, PREFACE, Frame, FrameParser, FrameType, Method
+from shardkv.frames import ACKNOWLEDGEMENT, PREFACE, ROUTED, Frame, FrameParser, FrameType, Method
 from shardkv.links import Link
 
 MESSAGES: dict[Method, type[Message]] = {
@@ -74,6 +74,7 @@ class Request:
     message: Any
     timeout_ms: int
     request_id: int
+    flags: int = 0
 
     @property
     def call(self) -> tuple[int, int, int]:
@@ -198,7 +199,7 @@ class FakeNode:
             return
         method = Method(frame.code)
         message = MESSAGES[method].FromString(frame.payload)
-        request = Request(self.name, method, message, frame.auxiliary, frame.request_id)
+        request = Request(self.name, method, message, frame.auxiliary, frame.request_id, frame.flags)
         self.requests.append(request)
         task = asyncio.create_task(self._answer(request, writer))
         self.tasks.add(task)
@@ -236,9 +237,11 @@ class FakeNode:
             if self.view and is_taken and self.view.members[0].node == self.name:
                 self.execute(request)
             return kv_pb2.ReplicateSetResponse(taken=is_taken).SerializeToString()
+        if request.flags & ROUTED:
+            return self.execute(request)
         if self.view and self.name not in {member.node for member in self.view.members}:
             return Refusal(StatusCode.NOT_FOUND, Reason.NOT_HOSTED, view=self.view)
-        if self.view and request.method is not Method.GET and message.view and self.view.members[0].node != self.name:
+        if self.view and request.method in WRITES and message.view and self.view.members[0].node != self.name:
             return Refusal(StatusCode.ABORTED, Reason.WRONG_VIEW, view=self.view)
         return self.execute(request)
 

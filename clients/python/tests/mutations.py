@@ -65,8 +65,8 @@ MUTATIONS = [
         "healthy",
         "timeout set 3000: a request to n1",
         "calls.py",
-        "monotonic() + seconds",
-        "monotonic() + 5 * seconds",
+        "began + seconds",
+        "began + 5 * seconds",
     ),
     Mutation(
         "the server is not told how long its caller waits",

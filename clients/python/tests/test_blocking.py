@@ -102,7 +102,7 @@ def test_both_clients_have_the_same_calls() -> None:
         return {name: inspect.signature(each).parameters for name, each in functions if not name.startswith("_")}
 
     assert calls(Client) == calls(AsyncClient)
-    assert set(calls(Client)) == {*EVERY_CALL, "transact", "scan", "watch", "lock", "close"}
+    assert set(calls(Client)) == {*EVERY_CALL, "transact", "scan", "watch", "lock", "connect", "close"}
 
 
 async def test_a_closed_client_says_so(cluster: FakeCluster) -> None:
@@ -112,9 +112,11 @@ async def test_a_closed_client_says_so(cluster: FakeCluster) -> None:
         await asyncio.to_thread(client.close)
         with pytest.raises(RuntimeError, match="closed"):
             client.get("key")
+        other = AsyncClient(cluster.path)
+        await other.close()
         with pytest.raises(ShardKVError) as caught:
-            await AsyncClient(cluster.path).get("key")
-        assert caught.value.code is StatusCode.FAILED_PRECONDITION
+            await other.get("key")
+        assert caught.value.code is StatusCode.CANCELLED
 
 
 async def test_many_keys(cluster: FakeCluster) -> None:

@@ -147,7 +147,7 @@ def test_a_lock_has_one_holder_at_a_time_and_growing_tokens(client: Client) -> N
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(work, range(24)))
     assert len(tokens) == 24 and tokens == sorted(set(tokens))
-    with client.lock("lock", ttl=600, name="first") as held:
+    with client.lock("lock", ttl=600, owner="first") as held:
         for wait in (0, 0.05):
             with pytest.raises(LockTimeoutError) as caught, client.lock("lock", wait=wait):
                 pass

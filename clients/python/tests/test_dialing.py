@@ -15,8 +15,8 @@ from shardkv import AsyncClient, ShardKVError, StatusCode
 @pytest.mark.parametrize("host", ["a" * 70 + ".invalid", "a\0b"])
 async def test_a_name_that_does_not_exist(host: str) -> None:
     with pytest.raises(ShardKVError, match="cannot connect") as caught:
-        async with AsyncClient(nodes=[f"{host}:1"], options=patient()):
-            pass
+        async with AsyncClient(nodes=[f"{host}:1"], options=patient()) as client:
+            await client.connect()
     assert caught.value.code is StatusCode.UNAVAILABLE
 
 
@@ -37,7 +37,7 @@ async def test_a_process_ends_while_a_name_is_looked_up(cluster: FakeCluster) ->
             socket.getaddrinfo = look_up
             for _ in range(3):
                 try:
-                    Client(nodes=["host:1"], options=Options(timeout=0.2, connect_timeout=60))
+                    Client(nodes=["host:1"], options=Options(timeout=0.2, connect_timeout=60)).connect()
                 except ShardKVError as error:
                     print(error.code.name)
             """,
@@ -64,7 +64,8 @@ async def test_each_address_of_a_host_is_tried(cluster: FakeCluster, monkeypatch
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", target) for target in targets]
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
-    async with cluster, AsyncClient("shardkv://host", options=patient(connect_timeout=6)):
+    async with cluster, AsyncClient("shardkv://host", options=patient(connect_timeout=6)) as client:
+        await client.connect()
         assert node.has_connections
     for each in (silent, *fill):
         each.close()

@@ -217,20 +217,16 @@ async def test_a_child_that_does_not_use_the_client_keeps_no_connection(cluster:
         await eventually(lambda: not any(node.has_connections for node in cluster.nodes.values()))
 
 
-async def test_an_asyncio_client_is_opened_anew_in_the_child(cluster: FakeCluster) -> None:
+async def test_an_asyncio_client_connects_again_in_the_child(cluster: FakeCluster) -> None:
     async with cluster:
         lines = await play(
             """
             import asyncio, os, sys
-            from shardkv import AsyncClient, ClientClosedError
+            from shardkv import AsyncClient
 
             async def in_child():
-                try:
-                    await client.get("key")
-                except ClientClosedError as error:
-                    print(error)
-                async with client:
-                    print("child", await client.get("key"), flush=True)
+                print("child", await client.get("key"), flush=True)
+                await client.close()
 
             async def main():
                 async with client:
@@ -248,7 +244,6 @@ async def test_an_asyncio_client_is_opened_anew_in_the_child(cluster: FakeCluste
             cluster,
         )
     assert lines == [
-        "FAILED_PRECONDITION: the client is closed, or was not opened: use it in `async with`",
         "child b'value'",
         "parent b'value'",
     ]

@@ -8,7 +8,7 @@ import threading
 import pytest
 from fakes import WRITES, Answer, FakeCluster, Refusal, Request, always, eventually, patient, then_store
 
-from shardkv import Client, LockLostError, Reason, StatusCode, kv_pb2, locks
+from shardkv import Client, LockLostError, LockTimeoutError, Reason, ShardKVError, StatusCode, kv_pb2, locks
 from shardkv.frames import Method
 
 TAKEN = kv_pb2.WriteResponse(condition_failed=True, value=b"other", ticket=77).SerializeToString()
@@ -123,5 +123,64 @@ async def test_a_refusal_that_will_not_pass_ends_the_wait(cluster: FakeCluster) 
         cluster["n1"].script = always(Refusal(StatusCode.PERMISSION_DENIED))
         with pytest.raises(Exception, match="PERMISSION_DENIED"):
             await client.lock("key").__aenter__()
-        with pytest.raises(ValueError, match="too short"):
-            client.lock("key", ttl=0.01)
+
+
+async def test_a_lock_that_expires_before_its_answer_is_not_granted(cluster: FakeCluster) -> None:
+    async with cluster, cluster.client() as client:
+        cluster["n1"].script = lambda request: asyncio.sleep(0.02, cluster["n1"].execute(request))
+        with pytest.raises(LockLostError, match="raise the TTL"):
+            await client.lock("key", ttl=0.01).acquire()
+
+
+async def test_nobody_waits_for_a_cluster_that_has_never_answered(cluster: FakeCluster) -> None:
+    async with cluster, cluster.client(options=patient(timeout=0.1)) as client:
+        for node in cluster.nodes.values():
+            await node.stop()
+        with pytest.raises(ShardKVError):
+            await asyncio.wait_for(client.lock("key").acquire(), 30)
+
+
+@pytest.mark.parametrize("steps", range(12))
+async def test_a_task_frees_its_lock_whenever_and_however_often_it_is_cancelled(
+    cluster: FakeCluster, steps: int
+) -> None:
+    async def hold() -> None:
+        async with cluster.client() as client, client.lock("key", ttl=600):
+            pass
+
+    async with cluster:
+        holder = asyncio.create_task(hold())
+        while not cluster.records:
+            await asyncio.sleep(0)
+        for _ in range(steps):
+            await asyncio.sleep(0)
+        while holder.cancel():
+            await asyncio.sleep(0)
+        assert not cluster.records
+
+
+async def test_handles_of_equal_owners_exclude_each_other(cluster: FakeCluster) -> None:
+    async with cluster, cluster.client() as other:
+        with Client(cluster.path, options=patient()) as client:
+            first = await asyncio.to_thread(client.lock("key", ttl=600, owner="ada").acquire)
+            with pytest.raises(LockTimeoutError, match="ada/"):
+                await other.lock("key", owner="ada", wait=0).acquire()
+            await asyncio.to_thread(first.release)
+            second = await other.lock("key", ttl=600, owner="ada", wait=0).acquire()
+            await asyncio.to_thread(first.release)
+        assert second.token > first.token and await other.get("key") == second.owner
+        await second.release()
+        assert not cluster.records
+
+
+async def test_a_lost_handle_cancels_nothing_and_a_dropped_one_stops_renewing(
+    cluster: FakeCluster, eager: None
+) -> None:
+    async with cluster, cluster.client() as client:
+        lock = await client.lock("key", ttl=600).acquire()
+        await client.delete("key")
+        await lock.lost.wait()
+        with pytest.raises(LockLostError):
+            await lock.release()
+        renewals = (await client.lock("key", ttl=600).acquire())._keeper
+        await asyncio.wait_for(renewals, 30)

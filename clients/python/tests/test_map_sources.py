@@ -80,6 +80,7 @@ async def test_a_map_that_cannot_follow_is_refused_whoever_tells_it(
         node = cluster["n1"]
         node.shard_map, node.map_epoch = cluster.map_content(["n1"]), 7
         async with AsyncClient(nodes=[f"127.0.0.1:{node.port}"], options=patient()) as client:
+            await client.connect()
             node.shard_map, node.map_epoch = node.shard_map.replace(b'"numShards": 1', b'"numShards": 2'), 8
             await eventually(lambda: "would move keys" in caplog.text)
             assert client.shard_map.num_shards == 1
@@ -87,8 +88,8 @@ async def test_a_map_that_cannot_follow_is_refused_whoever_tells_it(
 
 async def test_without_any_node_there_is_no_map() -> None:
     with pytest.raises(ShardKVError) as caught:
-        async with AsyncClient(nodes=["127.0.0.1:1", "[::1]:1"], options=patient()):
-            pass
+        async with AsyncClient(nodes=["127.0.0.1:1", "[::1]:1"], options=patient()) as client:
+            await client.connect()
     assert caught.value.code is StatusCode.UNAVAILABLE
     assert len(caught.value.replica_failures) == 2
 
@@ -108,7 +109,7 @@ async def test_a_url_names_nodes_and_may_come_from_the_environment(
         monkeypatch.setenv("SHARDKV_URL", url)
         for given in (url, None):
             async with AsyncClient(given, options=patient()) as client:
-                assert client.shard_map.members(1) == ("n1",)
+                assert (await client.connect()).members(1) == ("n1",)
     monkeypatch.setenv("SHARDKV_URL", "redis://user:secret@host")
     with pytest.raises(ValueError, match="SHARDKV_URL must be shardkv://") as caught:
         AsyncClient()

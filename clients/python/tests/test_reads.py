@@ -84,7 +84,7 @@ async def test_an_exhausted_budget_is_an_error_of_its_own(cluster: FakeCluster) 
             node.script = always(Refusal(StatusCode.INTERNAL))
         with pytest.raises(RetryBudgetExhaustedError) as caught:
             await client.get("key")
-    assert caught.value.code is StatusCode.INTERNAL
+    assert caught.value.code is StatusCode.RESOURCE_EXHAUSTED
     assert len(cluster.requests(Method.GET)) == 1
 
 

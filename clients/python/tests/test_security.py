@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import ssl
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from fakes import patient
+from fakes import eventually, hello, patient
 from harness import Cluster, Credentials, make_certificates
 from servers import shell, small_cluster
 
-from shardkv import Client, Options, ShardKVError
+from shardkv import AsyncClient, Client, Options, ShardKVError
+from shardkv.frames import PREFACE, Frame, FrameType
 from shardkv.status import StatusCode
+from shardkv.tls import has_host
 
 
 @pytest.fixture
@@ -90,6 +94,71 @@ def test_the_shell_shows_a_certificate(secure: Cluster, credentials: Credentials
     own = [f"--tls-certificate={credentials.folder / 'ops.pem'}", f"--tls-key={credentials.folder / 'ops.key'}"]
     assert shell(secure, python, b"get color\n", *own) == b"blue\n"
     assert b"blue" not in shell(secure, python, b"get color\n")
+
+
+def test_arguments_win_over_variables(
+    secure: Cluster, credentials: Credentials, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in (secure.environment | {"SHARDKV_URL": secure.url}).items():
+        monkeypatch.setenv(name, value)
+    with Client(options=patient()) as client:
+        client.set("color", "green")
+    for options, error in ((patient(tls=False), "speaks TLS"), (patient(token=""), "no token")):
+        with Client(options=options) as client, pytest.raises(ShardKVError, match=error):
+            client.get("color")
+    for name, error in (
+        ("SHARDKV_TLS_CA", "TLS cannot be set up from wrong"),
+        ("SHARDKV_TOKEN", "invalid SHARDKV_TOKEN"),
+    ):
+        monkeypatch.setenv(name, "wrong")
+        with pytest.raises(ValueError, match=error):
+            Client()
+    with Client(options=patient(tls=credentials.authority, token=credentials.token)) as client:
+        assert client.get("color") == b"green"
+
+
+@pytest.mark.parametrize(
+    "name, ca, is_trusted",
+    [
+        ("n1@10.0.0.1", "file", True),
+        ("n2@127.0.0.1", "file", True),
+        ("n2@10.0.0.1", "file", False),
+        ("n1@127.0.0.1", "foreign", False),
+        ("n1@10.0.0.1", "system", False),
+        ("n1@127.0.0.1", "system", True),
+    ],
+)
+async def test_a_seed_gets_the_token_only_with_a_certificate_for_its_host_or_its_node(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, ca: str, is_trusted: bool
+) -> None:
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            await reader.readexactly(len(PREFACE))
+            writer.write(Frame(FrameType.HELLO, payload=hello(node="n1").SerializeToString()).encode())
+            received.extend(await reader.read(4096))
+        writer.transport.abort()
+
+    make_certificates(tmp_path, name)
+    make_certificates(tmp_path / "foreign", "web")
+    received, token = bytearray(), "shardkv_" + "7" * 64
+    files = tmp_path / f"{name[:2]}.pem", tmp_path / f"{name[:2]}.key"
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*files)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
+    tls = {"file": tmp_path / "ca.pem", "foreign": tmp_path / "foreign/ca.pem", "system": None}[ca]
+    options = patient(tls=tls, token=token, tls_certificate=files[0], tls_key=files[1])
+    async with await asyncio.start_server(serve, "127.0.0.1", 0, ssl=context) as server:
+        async with AsyncClient(f"shardkv://127.0.0.1:{server.sockets[0].getsockname()[1]}", options=options) as client:
+            with pytest.raises(ShardKVError, match="was lost" if is_trusted else "its certificate"):
+                await client.connect()
+        await eventually(lambda: len(asyncio.all_tasks()) == 1)
+    assert (token.encode() in received) == is_trusted
+
+
+def test_names_of_a_certificate() -> None:
+    names = [("DNS", "*.kv.example"), ("DNS", "lb"), ("DNS", "10.0.0.1"), ("IP Address", "0:0:0:0:0:0:0:1")]
+    hosts = ["a.kv.example", "lb", "::1", "kv.example", "a.b.kv.example", "lb.example", "10.0.0.1"]
+    assert [host for host in hosts if has_host(names, host)] == hosts[:3]
 
 
 def test_whitespace_around_a_token_is_removed() -> None:

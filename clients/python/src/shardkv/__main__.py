@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import argparse
-import os
 import re
-import ssl
 import sys
 from pathlib import Path
 
@@ -43,33 +41,15 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _tls(arguments: argparse.Namespace) -> ssl.SSLContext | None:
-    """Raises OSError for a file that cannot be read, and ValueError for one that is of no use."""
-    authority = arguments.tls_ca or os.environ.get("SHARDKV_TLS_CA")
-    certificate = arguments.tls_certificate or os.environ.get("SHARDKV_TLS_CERTIFICATE")
-    key = arguments.tls_key or os.environ.get("SHARDKV_TLS_KEY") or None
-    if not authority and not certificate:
-        return None
-    files = [file for file in (authority, certificate, key) if file]
-    for file in files:
-        open(file).close()  # ssl does not say which file it cannot open
-    try:
-        context = ssl.create_default_context(cafile=authority or None)
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the file may hold an issuing CA alone
-        if certificate:
-            context.load_cert_chain(certificate, key)
-    except ssl.SSLError as error:
-        raise ValueError(f"TLS cannot be set up from {', '.join(files)}: {error}") from error
-    return context
-
-
 def _options(arguments: argparse.Namespace) -> Options:
-    """Raises OSError for a file that cannot be read."""
-    token = os.environ.get("SHARDKV_TOKEN")
-    if arguments.token_file:
-        token = Path(arguments.token_file).read_text()
+    """Raises OSError if the token's file cannot be read."""
     return Options(
-        replicate=arguments.replicate, hedge_after=arguments.hedge_after, tls=_tls(arguments), token=token or None
+        replicate=arguments.replicate,
+        hedge_after=arguments.hedge_after,
+        tls=arguments.tls_ca,
+        tls_certificate=arguments.tls_certificate,
+        tls_key=arguments.tls_key,
+        token=Path(arguments.token_file).read_text() if arguments.token_file else None,
     )
 
 
@@ -77,8 +57,7 @@ def main() -> int:
     """The exit code: 1 if there is no client to be had, as with a faulty map, 2 if a command in a pipe failed."""
     arguments = _parser().parse_args()
     nodes = arguments.nodes.split(",") if arguments.nodes else []
-    named = os.environ.get("SHARDKV_URL") or os.environ.get("SHARDKV_SHARDMAP") or None
-    cluster = None if nodes else arguments.url or arguments.shardmap or named
+    cluster = None if nodes else arguments.url or arguments.shardmap
     try:
         client = Client(cluster, nodes=nodes, options=_options(arguments))
     except (ShardKVError, ValueError, OSError) as error:

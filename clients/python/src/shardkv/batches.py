@@ -37,9 +37,11 @@ class Batch(ABC, Generic[AnyMessage]):
     with failures have taken the client's timeout in all, no more keys are sent.
     """
 
-    def __init__(self, link: Link, method: Method, response: type[AnyMessage], timeout: float | None) -> None:
+    def __init__(
+        self, link: Link, method: Method, response: type[AnyMessage], began: float, timeout: float | None
+    ) -> None:
         self._link, self._cluster, self._method, self._response = link, link.cluster, method, response
-        self._deadline = math.inf if timeout is None else monotonic() + timeout
+        self._deadline = math.inf if timeout is None else began + timeout
         self._key_timeout = link.cluster.options.timeout if timeout is None else math.inf
         self.responses: dict[bytes, AnyMessage] = {}
         self.failures: dict[bytes, ShardKVError] = {}
@@ -99,15 +101,14 @@ class Batch(ABC, Generic[AnyMessage]):
 
     def _send(self, keys: list[bytes], waiter: Waiter, timeout: float) -> dict[str | None, list[_First]]:
         """Returns the first attempts by node."""
-        routing = self._cluster.routing
-        shard_of, first_request = routing.map.shard_of, self._first_request
+        shard_of, first_request = self._cluster.routing.map.shard_of, self._first_request
         parts: defaultdict[str | None, list[_First]] = defaultdict(list)
         targets: dict[int, tuple[Route, str | None]] = {}
         chosen: list[str] = []
         for key in keys:
             shard = shard_of(key)
             if shard not in targets:
-                route = routing.route(shard)
+                route = self._cluster.current_route(shard)
                 targets[shard] = route, self._first_node(route, chosen) if route.members else None
             route, node = targets[shard]
             parts[node].append((key, route, Answer(first_request(key, route) if node else b"", waiter)))
@@ -180,8 +181,8 @@ _First = tuple[bytes, Route, Answer]
 class ReadBatch(Batch[kv_pb2.GetResponse]):
     """A round asks as few nodes as it can. The rounds take turns among the replicas."""
 
-    def __init__(self, link: Link, keys: list[bytes], timeout: float | None) -> None:
-        super().__init__(link, Method.GET, kv_pb2.GetResponse, timeout)
+    def __init__(self, link: Link, keys: list[bytes], began: float, timeout: float | None) -> None:
+        super().__init__(link, Method.GET, kv_pb2.GetResponse, began, timeout)
         self._keys = keys
 
     def _rounds(self) -> Iterator[list[bytes]]:
@@ -219,10 +220,11 @@ class WriteBatch(Batch[kv_pb2.WriteResponse]):
         self,
         link: Link,
         requests: dict[bytes, kv_pb2.SetRequest] | dict[bytes, kv_pb2.DeleteRequest],
+        began: float,
         timeout: float | None,
     ) -> None:
         sample = requests[next(iter(requests))]
-        super().__init__(link, METHODS[type(sample)], kv_pb2.WriteResponse, timeout)
+        super().__init__(link, METHODS[type(sample)], kv_pb2.WriteResponse, began, timeout)
         self._requests = requests
         self._is_replicated = is_replicated(link, sample)
 
@@ -239,7 +241,7 @@ class WriteBatch(Batch[kv_pb2.WriteResponse]):
             yield keys
 
     def _first_node(self, route: Route, chosen: list[str]) -> str | None:
-        return route.members[0] if route.has_view and not self._is_replicated else None
+        return route.members[0] if (route.has_view or route.is_routed) and not self._is_replicated else None
 
     def _first_request(self, key: bytes, route: Route) -> bytes:
         request = self._requests[key]

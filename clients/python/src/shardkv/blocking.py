@@ -1,4 +1,4 @@
-"""The blocking client: each call runs in its caller's thread."""
+"""The blocking client."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any, Concatenate, NoReturn, ParamSpec, Self, TypeVar
 
 from .arguments import OMITTED, Durability, Duration, Key, Omitted, Value
 from .calls import Calls, checked
+from .cluster import Cluster
 from .locks import DEFAULT_TTL_SECONDS, Lock
 from .map_sources import map_source
 from .options import Options
@@ -49,14 +50,15 @@ class Client:
         options: Options | None = None,
     ) -> None:
         """`cluster` is a URL as "shardkv://a:9000,b:9000", or the path of a shard map's file. `nodes`, a list of
-        "HOST:PORT", may take its place. Without both, the URL is SHARDKV_URL, or else shardkv://127.0.0.1:9000.
+        "HOST:PORT", may take its place. Without both, the client takes SHARDKV_URL, SHARDKV_SHARDMAP, or else
+        shardkv://127.0.0.1:9000. If the nodes' own addresses are unreachable, requests are routed through the given
+        ones; a URL that ends in "?routed=true" never tries others.
 
-        Raises ShardKVError if it gets no shard map.
+        It connects on first use. Raises InvalidArgumentError for a bad URL, token or TLS file, and ShardMapError.
         """
         self.options = checked(options)
-        self._session = BlockingSession(map_source(cluster, nodes), self.options)
+        self._session = BlockingSession(map_source(cluster, nodes), Cluster(self.options))
         self._calls = Calls(self._session)
-        self._session.open()
 
     def __enter__(self) -> Self:
         return self
@@ -74,9 +76,9 @@ class Client:
     @property
     def shard_map(self) -> ShardMap:
         """The map in force. The client looks for a newer one while it is used."""
-        with self._session.link() as link:
-            return link.cluster.routing.map
+        return self.connect()
 
+    connect = _blocking(Calls.connect)
     get = _blocking(Calls.get)
     get_entry = _blocking(Calls.get_entry)
     exists = _blocking(Calls.exists)
@@ -98,6 +100,7 @@ class Client:
         """The keys of the whole cluster that begin with a prefix, in no order. `timeout` is for each page.
 
         A key that has a value all the time comes at least once, also through moves and failovers. It may come twice.
+        After the first page, a temporary error is raised only if it lasts for 30 s.
         """
         pages = Pages(self._session, prefix, values, timeout)
         while pages.has_more:
@@ -126,14 +129,15 @@ class Client:
         *,
         ttl: Duration = DEFAULT_TTL_SECONDS,
         wait: Duration | None = None,
-        name: Value | None = None,
+        owner: Value | None = None,
         on_lost: Callable[[], object] | None = None,
         durability: Durability | None = None,
     ) -> Lock:
-        """A lock, for `with client.lock("report") as lock`. Waiters get it in the order in which they came.
+        """A lock, for `with client.lock("report") as lock`, or for `acquire()` now and `release()` later.
 
-        `with` raises LockTimeoutError after the time `wait`; None = it waits for ever, 0 = it only tries. The lock of a
-        holder that dies is free after `ttl`, and a holder that cannot renew it for that long loses it. `name` begins
-        the key's value; by default it is the host and the process.
+        Waiters get it in the order in which they came, or LockTimeoutError after the time `wait`; None = wait for ever,
+        0 = only try. The lock of a holder that dies is free after `ttl`, and a holder that cannot renew it loses it a
+        tenth of `ttl` earlier. The key's value is `owner` and a slash, if given, and then random digits. So
+        equal names still exclude each other.
         """
-        return Lock(self._session, key, ttl, wait, name, on_lost, durability)
+        return Lock(self._session, key, ttl, wait, owner, on_lost, durability)

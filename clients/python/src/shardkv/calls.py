@@ -13,6 +13,7 @@ from .errors import BatchError, LimitError
 from .operations import Check, Do, Entry, Operation, Outcome, entry_in, seconds_left, transaction, value_in
 from .options import Options
 from .sessions import Session
+from .shard_map import ShardMap
 from .writes import WriteRequest, running_write
 
 Result = TypeVar("Result")
@@ -32,14 +33,20 @@ class Calls:
     def __getstate__(self) -> NoReturn:
         raise TypeError("a client cannot be copied or pickled: make one in each process")
 
+    async def connect(self, *, timeout: Duration | None = None) -> ShardMap:
+        """Gets the shard map now, which the first call does otherwise, and returns it. Use it to fail early."""
+        with await self._session.borrow(self.options.timeout_of(timeout)) as link:
+            return link.cluster.routing.map
+
     async def get(self, key: Key, *, timeout: Duration | None = None) -> bytes | None:
         """The key's value; None if there is none.
 
         One replica answers, with the newest value that was acknowledged before this call, or a newer one.
         """
         name, seconds = arguments.key(key), self.options.timeout_of(timeout)
-        with self._session.link() as link:
-            response = await reads.get(link, name, reads.get_request(name), seconds)
+        began = monotonic()
+        with await self._session.borrow(seconds) as link:
+            response = await reads.get(link, name, reads.get_request(name), began, seconds)
         return response.value if response.was_found else None
 
     async def get_entry(self, key: Key, *, timeout: Duration | None = None) -> Entry | None:
@@ -217,8 +224,9 @@ class Calls:
         If some fail, raises BatchError, which holds the other values.
         """
         names, seconds = arguments.keys(keys), arguments.optional_seconds(timeout)
-        with self._session.link() as link:
-            batch = ReadBatch(link, names, seconds)
+        began = monotonic()
+        with await self._session.borrow(self.options.timeout_of(seconds)) as link:
+            batch = ReadBatch(link, names, began, seconds)
             await batch.run()
         found = batch.responses.get
         values = {name: each.value for name in names if (each := found(name)) is not None and each.was_found}
@@ -252,8 +260,9 @@ class Calls:
 
     async def _read(self, request: kv_pb2.GetRequest, timeout: Duration | None) -> kv_pb2.GetResponse:
         seconds = self.options.timeout_of(timeout)
-        with self._session.link() as link:
-            return await reads.get(link, request.key, request.SerializeToString(), seconds)
+        began = monotonic()
+        with await self._session.borrow(seconds) as link:
+            return await reads.get(link, request.key, request.SerializeToString(), began, seconds)
 
     async def _do(
         self, operation: Operation[Result], durability: Durability | None, timeout: Duration | None
@@ -264,19 +273,21 @@ class Calls:
         self, key: bytes, request: WriteRequest, durability: Durability | None, timeout: Duration | None
     ) -> kv_pb2.WriteResponse:
         request.durability, seconds = self.options.level_of(durability), self.options.timeout_of(timeout)
-        with self._session.link() as link:
+        began = monotonic()
+        with await self._session.borrow(seconds) as link:
             route = link.cluster.route_of(key, seconds)
             link.cluster.budget.deposit()
-            return await running_write(link, route, request, monotonic() + seconds).run()
+            return await running_write(link, route, request, began + seconds).run()
 
     async def _write_each(
         self, requests: dict[bytes, kv_pb2.SetRequest] | dict[bytes, kv_pb2.DeleteRequest], timeout: Duration | None
     ) -> Iterable[kv_pb2.WriteResponse]:
         seconds = arguments.optional_seconds(timeout)
-        with self._session.link() as link:
+        began = monotonic()
+        with await self._session.borrow(self.options.timeout_of(seconds)) as link:
             if not requests:
                 return ()
-            batch = WriteBatch(link, requests, seconds)
+            batch = WriteBatch(link, requests, began, seconds)
             await batch.run()
         if batch.failures:
             raise BatchError(batch.failures)

@@ -18,7 +18,7 @@ from .watches import AsyncWatch
 
 
 class AsyncClient(Calls):
-    """Calls a cluster. Use it in `async with`, in one event loop. It serves any number of tasks.
+    """Calls a cluster. It serves any number of tasks, in one event loop at a time. Close it, or use `async with`.
 
     The calls are those of `Client`.
     """
@@ -36,7 +36,7 @@ class AsyncClient(Calls):
         super().__init__(AsyncioSession(map_source(cluster, nodes), checked(options)))
 
     async def __aenter__(self) -> Self:
-        await self._session.open()
+        self._session.open()
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -48,7 +48,7 @@ class AsyncClient(Calls):
 
     @property
     def shard_map(self) -> ShardMap:
-        """The map in force."""
+        """The map in force. With a URL, it raises FAILED_PRECONDITION before `connect` or the first call."""
         return self._session.cluster.routing.map
 
     async def scan(
@@ -78,9 +78,9 @@ class AsyncClient(Calls):
         *,
         ttl: Duration = DEFAULT_TTL_SECONDS,
         wait: Duration | None = None,
-        name: Value | None = None,
+        owner: Value | None = None,
         on_lost: Callable[[], object] | None = None,
         durability: Durability | None = None,
     ) -> AsyncLock:
         """As `Client.lock`: `async with client.lock("report") as lock`."""
-        return AsyncLock(self._session, key, ttl, wait, name, on_lost, durability)
+        return AsyncLock(self._session, key, ttl, wait, owner, on_lost, durability)

@@ -8,7 +8,9 @@ from collections.abc import Mapping
 
 from . import kv_pb2
 from .call_ids import CallSeries
-from .errors import ClientClosedError, ShardKVError
+from .credentials import Credentials
+from .errors import ShardKVError
+from .fallback import Fallback
 from .health import NodeHealth
 from .identity import ClusterIdentity
 from .options import Options
@@ -25,8 +27,10 @@ class Cluster:
     server corrects it. What makes a write take effect once belongs to one call at a time.
     """
 
-    def __init__(self, options: Options) -> None:
+    def __init__(self, options: Options, credentials: Credentials | None = None) -> None:
         self.options = options
+        self.credentials = credentials or Credentials(options)
+        self.fallback = Fallback({}, is_forced=False)
         self.identity = ClusterIdentity()
         self.health = NodeHealth()
         self.budget = RetryBudget(options.retry_ratio, options.retry_floor)
@@ -41,7 +45,6 @@ class Cluster:
         """When a replicating client may ask for `servers_map` again."""
         self.replicated_sets = ReplicatedSets()
         self._routing: Routing | None = None
-        self._seeds: Mapping[str, Address] = {}
         self._learned: dict[str, Address] = {}
         self._look_ups: dict[Address, LookUp] = {}
         self._turn = itertools.count(random.randrange(1 << 16))
@@ -53,7 +56,7 @@ class Cluster:
     @property
     def routing(self) -> Routing:
         if self._routing is None:
-            raise ClientClosedError("the client is still being opened")
+            raise ShardKVError(StatusCode.FAILED_PRECONDITION, "there is no shard map yet: await `connect()` first")
         return self._routing
 
     @property
@@ -62,17 +65,18 @@ class Cluster:
         own, told = self.routing.map, self.servers_map
         return told is not None and (told.num_shards, told.hash_tags) == (own.num_shards, own.hash_tags)
 
-    def for_child(self) -> Cluster:
-        """For a forked child: the map and the seeds, and nothing that names a call."""
-        child = Cluster(self.options)
-        child.add_seeds(self._seeds)
+    def successor(self) -> Cluster:
+        """For a forked child or a new event loop: the identity, the map and the seeds, and no call ids."""
+        child = Cluster(self.options, self.credentials)
+        child.identity = self.identity
+        child.set_seeds(self.fallback.seeds, self.fallback.is_forced)
         if self._routing:
             child.follow(self._routing.map, self._routing.epoch)
         return child
 
-    def add_seeds(self, seeds: Mapping[str, Address]) -> None:
+    def set_seeds(self, seeds: Mapping[str, Address], is_routed: bool) -> None:
         """The addresses that the user gave, each under a name. Any node may be behind one."""
-        self._seeds = seeds
+        self.fallback = Fallback(seeds, is_forced=is_routed)
         self.identity.addresses.update(seeds)
 
     def follow(self, shard_map: ShardMap, epoch: int) -> None:
@@ -93,10 +97,18 @@ class Cluster:
         if self.routing.learn(view):
             self.last_change = object()
 
+    def dial_failed(self, node: str, address: Address, is_stranger: bool = False) -> None:
+        if self.fallback.failed(node, address, is_stranger):
+            self.last_change = object()
+
+    def reached(self, node: str) -> None:
+        if self.fallback.reached(node):
+            self.last_change = object()
+
     def address(self, node: str) -> Address | None:
         """The shard map's addresses win over those that servers told."""
         mapped = self._routing.map.nodes.get(node) if self._routing else None
-        return mapped or self._learned.get(node) or self._seeds.get(node)
+        return mapped or self._learned.get(node) or self.fallback.seeds.get(node)
 
     def look_up(self, address: Address) -> LookUp:
         """At most one is under way for each address."""
@@ -105,9 +117,13 @@ class Cluster:
             self._look_ups[address] = look_up = LookUp(address)
         return look_up
 
+    def current_route(self, shard: int) -> Route:
+        """To the shard's members, or to the seeds. It has no members if nobody owns the shard."""
+        return self.fallback.route(self.routing.route(shard))
+
     def route(self, shard: int) -> Route:
         """Raises if nobody owns the shard."""
-        route = self.routing.route(shard)
+        route = self.current_route(shard)
         if not route.members:
             raise ShardKVError(StatusCode.UNAVAILABLE, f"shard {shard} has no node in the shard map")
         return route
@@ -124,8 +140,8 @@ class Cluster:
 
     def all_nodes(self) -> list[str]:
         """The map's nodes, then the other seeds: all nodes may have been replaced while a blocking client was idle."""
-        nodes = self.routing.map.nodes
-        return [*nodes, *(name for name, address in self._seeds.items() if address not in nodes.values())]
+        nodes = {} if self.fallback.is_forced else self.routing.map.nodes
+        return [*nodes, *(name for name, address in self.fallback.seeds.items() if address not in nodes.values())]
 
     def others(self, route: Route) -> list[str]:
         """The nodes that do not answer for a shard. In need, each can tell the newest view."""
@@ -133,7 +149,7 @@ class Cluster:
 
     def informants(self, shard: int) -> list[str]:
         """The nodes to ask for a view: not its primary, for which the calls wait, unless there is no other node."""
-        route = self.routing.route(shard)
+        route = self.current_route(shard)
         members = route.members[1:] if route.has_view else route.members
         nodes = [*members, *self.others(route)] or list(route.members)
         return self.health.well(nodes) or nodes

@@ -10,7 +10,7 @@ from google.protobuf.message import DecodeError
 
 from . import kv_pb2, tls_errors
 from .cluster import Cluster
-from .frames import ACKNOWLEDGEMENT, HEADER, PREFACE, Frame, FrameParser, FrameTooLargeError, FrameType, Method
+from .frames import ACKNOWLEDGEMENT, HEADER, PREFACE, ROUTED, Frame, FrameParser, FrameTooLargeError, FrameType, Method
 from .liveness import Liveness, Step
 from .loops import Loop
 from .replica_errors import ReplicaError
@@ -23,6 +23,7 @@ MAX_HELLO_BYTES = 1 << 16
 DEFAULT_MAX_PAYLOAD_BYTES = 1 << 30
 _MAX_TIMEOUT_MS = 2**32 - 1
 _REQUEST, _RESPONSE = int(FrameType.REQUEST), int(FrameType.RESPONSE)
+_ROUTABLE = {Method.GET, Method.SET, Method.DELETE, Method.INCREMENT, Method.TOUCH, Method.TRANSACT, Method.LOCK}
 _NOT_AWAITED = ReplicaError(StatusCode.DEADLINE_EXCEEDED, "no answer in time")
 
 
@@ -97,6 +98,8 @@ class Connection:
         self.is_greeted = self.is_closed = False
         self.end: ReplicaError | None = None
         """Why it takes no more requests."""
+        self.dialled_at = monotonic()
+        self._is_seed = node in cluster.fallback.seeds
         self._cluster = cluster
         self._changed = changed
         self._parser = FrameParser(MAX_HELLO_BYTES)
@@ -107,7 +110,14 @@ class Connection:
         self._liveness = Liveness(monotonic())
         self._max_payload_bytes = DEFAULT_MAX_PAYLOAD_BYTES
         self._hello_timer = loop.call_later(cluster.options.connect_timeout, lambda: self._lost(TimeoutError()))
-        self._stream = Stream(loop, cluster.look_up(address), address.host, cluster.options, self._read, self._lost)
+        self._stream = Stream(
+            loop,
+            cluster.look_up(address),
+            cluster.options.connect_timeout,
+            lambda: cluster.credentials.tls_session(address.host, self._is_seed),
+            self._read,
+            self._lost,
+        )
         self._stream.write(PREFACE)
 
     @property
@@ -133,6 +143,7 @@ class Connection:
         timeout_ms = int(timeout * 1000)
         if not 0 < timeout_ms <= _MAX_TIMEOUT_MS:
             timeout_ms = min(max(1, timeout_ms), _MAX_TIMEOUT_MS)
+        flags = ROUTED if self._is_seed and method in _ROUTABLE else 0
         calls, request_id, frames = self._calls, self._last_id, []
         for answer in answers:
             request = answer.request
@@ -145,7 +156,7 @@ class Connection:
                 request_id = request_id % 0xFFFFFFFF + 1
             calls[request_id] = answer
             answer.connection, answer.request_id = self, request_id
-            frames.append(HEADER.pack(len(request), _REQUEST, 0, method, request_id, timeout_ms) + request)
+            frames.append(HEADER.pack(len(request), _REQUEST, flags, method, request_id, timeout_ms) + request)
         self._last_id = request_id
         self._stream.write(b"".join(frames))
         self._liveness.sent(monotonic())
@@ -226,6 +237,8 @@ class Connection:
     def _greeted(self, payload: bytes) -> None:
         try:
             hello = kv_pb2.Hello.FromString(payload)
+            if self._stream.tls and not self._stream.tls.is_certified(hello.node):
+                raise self._no_tls(f"its certificate is neither for {self.address.host} nor for node {hello.node}")
             self._cluster.identity.check(self.node, hello)
         except (DecodeError, ReplicaError) as error:
             self.close(error if isinstance(error, ReplicaError) else self._no_hello("it is not valid"))
@@ -234,7 +247,7 @@ class Connection:
         self._hello_timer.cancel()
         self._parser.max_payload_bytes = self._max_payload_bytes = hello.max_payload_bytes or self._max_payload_bytes
         self._changed(self)
-        if token := self._cluster.options.token:
+        if token := self._cluster.credentials.token:
             # If the node does not know it, the answers to the calls behind it say so.
             proof = kv_pb2.AuthenticateRequest(token=token).SerializeToString()
             self.send(Method.AUTHENTICATE, [Answer(proof, Waiter())], self._cluster.options.timeout)
@@ -249,13 +262,16 @@ class Connection:
         elif isinstance(cause, TimeoutError):
             error = ReplicaError(StatusCode.UNAVAILABLE, f"no connection to {self.address} in time")
         elif isinstance(cause, ssl.SSLError):
-            error = ReplicaError(StatusCode.UNAVAILABLE, f"no TLS with {self.address}: {why}", Reason.STRANGER)
+            error = self._no_tls(why)
         elif self._stream.sent_bytes:
             error = self._no_hello(f"the connection was lost: {why}")
         else:
             reason = Reason.REFUSED if isinstance(cause, ConnectionRefusedError) else Reason.NONE
             error = ReplicaError(StatusCode.UNAVAILABLE, f"cannot connect to {self.address}: {why}", reason)
         self.close(error)
+
+    def _no_tls(self, why: str) -> ReplicaError:
+        return ReplicaError(StatusCode.UNAVAILABLE, f"no TLS with {self.address}: {why}", Reason.STRANGER)
 
     def _no_hello(self, why: str, reason: Reason = Reason.NONE) -> ReplicaError:
         return ReplicaError(StatusCode.UNAVAILABLE, f"no HELLO from {self.address}: {why}", reason)

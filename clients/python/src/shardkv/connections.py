@@ -9,7 +9,7 @@ from .cluster import Cluster
 from .connection import Answer, Connection
 from .frames import Method
 from .liveness import Step
-from .loops import Loop
+from .loops import Callback, Loop
 from .replica_errors import ReplicaError
 from .status import Reason, StatusCode
 
@@ -27,7 +27,8 @@ class _Pause(NamedTuple):
 class NodeConnections:
     """One connection to each node, by the node's name, and those that still owe answers."""
 
-    def __init__(self, loop: Loop, cluster: Cluster) -> None:
+    def __init__(self, loop: Loop, cluster: Cluster, dial_failed: Callback) -> None:
+        self._dial_failed = dial_failed
         self._loop = loop
         self._cluster = cluster
         self._current: dict[str, Connection] = {}
@@ -47,6 +48,9 @@ class NodeConnections:
     def look(self) -> bool:
         """Checks that the nodes live. Returns whether one has become suspect."""
         now = monotonic()
+        for node, connection in self._current.items():
+            if not connection.is_greeted and now - connection.dialled_at >= self._cluster.options.attempt_timeout:
+                self._cluster.dial_failed(node, connection.address)
         return Step.SUSPECT in [connection.look(now) for connection in list(self._all)]
 
     def leave_old_addresses(self) -> None:
@@ -87,8 +91,12 @@ class NodeConnections:
             return
         if connection.end is None:
             self._pauses.pop(node, None)
+            self._cluster.reached(node)
             return
         del self._current[node]
+        if not connection.is_greeted and not self.is_closed:
+            self._cluster.dial_failed(node, connection.address, connection.end.reason is Reason.STRANGER)
+            self._loop.call_soon(self._dial_failed)
         # If nobody waits, the failure proves nothing: a blocking client does not run between its calls.
         if connection.is_awaited:
             seconds = min(2 * self._pauses[node].seconds, LAST_PAUSE) if node in self._pauses else FIRST_PAUSE

@@ -22,6 +22,8 @@ class ShardKVError(Exception):
 
     is_indeterminate = False
     """A write may have happened all the same."""
+    is_wrong_cluster = False
+    """Only strangers answer, as after the cluster was created again. Waiting does not help: make a new client."""
 
     def __init__(
         self,
@@ -40,7 +42,8 @@ class ShardKVError(Exception):
     @property
     def may_pass(self) -> bool:
         """The trouble is that of a node or the network, so the same call may succeed later."""
-        return self.code in _PASSING or self.reason is Reason.OVERLOADED
+        is_overload = self.reason is Reason.OVERLOADED or isinstance(self, RetryBudgetExhaustedError)
+        return (self.code in _PASSING or is_overload) and not self.is_wrong_cluster
 
     def __str__(self) -> str:
         return f"{self.code.name}: {self.message}"
@@ -62,10 +65,10 @@ class InvalidArgumentError(ShardKVError, ValueError):
 
 
 class ClientClosedError(ShardKVError, RuntimeError):
-    """The client is not open, or not in this event loop, or was closed during the call. No write has happened."""
+    """The client is closed, or in use in another event loop. No write has happened."""
 
     def __init__(self, message: str = "the client is closed") -> None:
-        super().__init__(StatusCode.FAILED_PRECONDITION, message)
+        super().__init__(StatusCode.CANCELLED, message)
 
 
 class IndeterminateWriteError(ShardKVError):
@@ -116,8 +119,8 @@ class LockTimeoutError(ShardKVError):
 class LockLostError(ShardKVError):
     """A lock expired or was removed while it was held. Another owner may have had it meanwhile."""
 
-    def __init__(self, key: bytes) -> None:
-        super().__init__(StatusCode.ABORTED, f"the lock {key!r} was lost: another owner may have had it meanwhile")
+    def __init__(self, key: bytes, detail: str = "another owner may have had it meanwhile") -> None:
+        super().__init__(StatusCode.ABORTED, f"the lock {key!r} was lost: {detail}")
 
 
 class BeginAgainError(ShardKVError):
@@ -169,7 +172,7 @@ def failure_of(
     code = last.code if last else StatusCode.DEADLINE_EXCEEDED
     reason = last.reason if last else Reason.NONE
     if is_budget_exhausted:
-        message = f"the retry budget is exhausted: {message}"
+        code, message = StatusCode.RESOURCE_EXHAUSTED, f"the retry budget is exhausted: {message}"
     if is_indeterminate:
         code, reason = StatusCode.UNKNOWN, Reason.INDETERMINATE
         message = f"the write may or may not have happened: {message}"

@@ -10,6 +10,8 @@ PREFACE = b"ShardKV\x02"
 HEADER_BYTES = 16
 ACKNOWLEDGEMENT = 1
 """The flag of a PING that answers one."""
+ROUTED = 2
+"""The flag of a REQUEST that its recipient takes to the right replica."""
 HEADER = struct.Struct("<IBBHII")
 """The payload's length, then the fields of `Frame`."""
 

@@ -9,19 +9,21 @@ from __future__ import annotations
 import logging
 from abc import ABC, abstractmethod
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from time import monotonic
 from types import TracebackType
 
-from . import kv_pb2
+from . import forks, kv_pb2
 from .call_ids import CallSeries, new_client_number
 from .cluster import Cluster
 from .connection import Answer, Waiter
 from .connections import NodeConnections
+from .errors import ShardKVError
 from .frames import Method
 from .liveness import LOOK_SECONDS
 from .loops import Callback, Loop
 from .replica_errors import ReplicaError
+from .status import StatusCode
 from .view_search import ViewSearch
 
 logger = logging.getLogger("shardkv")
@@ -33,7 +35,7 @@ class Link(ABC):
     def __init__(self, loop: Loop, cluster: Cluster, look_at_map: Callable[[Link], None]) -> None:
         self.loop = loop
         self.cluster = cluster
-        self.connections = NodeConnections(loop, cluster)
+        self.connections = NodeConnections(loop, cluster, self.notice_changes)
         lanes: list[int] = []
         self.series: defaultdict[int, CallSeries] = defaultdict(lambda: CallSeries(new_client_number(), lanes=lanes))
         """By shard. Each has a client number of its own: the servers may route by another map."""
@@ -41,6 +43,7 @@ class Link(ABC):
         self.alarms = 0
         """Counts the events that end all waits: a new route, a suspect node, the end of the client."""
         self._waiters: set[Waiter] = set()
+        self._is_fetching_map = False
         self._look_at_map = look_at_map
         self._last_change = cluster.last_change
         self._timer = loop.call_later(0, self._look)
@@ -61,6 +64,20 @@ class Link(ABC):
     async def sleep(self, seconds: float) -> None:
         """An alarm ends it early."""
         await self.wait(Waiter(), monotonic() + seconds)
+
+    async def await_map(self, fetch: Callable[[Link, float], Awaitable[None]], deadline: float) -> None:
+        """Waits for the client's first map. One call fetches it for all of this link. Raises ShardKVError."""
+        while self._is_fetching_map and not self.cluster.has_map:
+            if monotonic() >= deadline:
+                raise ShardKVError(StatusCode.DEADLINE_EXCEEDED, "no node has sent the shard map in time")
+            await self.wait(Waiter(), deadline)
+        if not self.cluster.has_map:
+            self._is_fetching_map = True
+            try:
+                await fetch(self, deadline)
+            finally:
+                self._is_fetching_map = False
+                self._alarm()
 
     def start(self, node: str, method: Method, request: bytes, timeout: float, waiter: Waiter) -> Answer:
         """Sends a request to a node."""
@@ -120,6 +137,11 @@ class Link(ABC):
         self.connections.close()
         self._alarm()
 
+    def leave_to_parent(self) -> None:
+        """In a forked child: closes its copies of the sockets."""
+        forks.keep(self)
+        self.connections.leave_to_parent()
+
     def _look(self) -> None:
         if self.cluster.is_closed:
             self.close()
@@ -127,9 +149,12 @@ class Link(ABC):
         self._timer = self.loop.call_later(LOOK_SECONDS, self._look)
         if self.cluster.has_map:
             self._look_at_map(self)
-        self.notice_changes()
+        if node := self.cluster.fallback.due_probe():
+            probe, timeout = kv_pb2.GetViewRequest(shard=1).SerializeToString(), self.cluster.options.connect_timeout
+            self.ask(node, Method.GET_VIEW, probe, timeout, lambda _: self.cluster.reached(node))
         if self.connections.look():
             self._alarm()
+        self.notice_changes()
 
     def _alarm(self) -> None:
         self.alarms += 1

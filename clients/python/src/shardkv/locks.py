@@ -8,30 +8,28 @@ import logging
 import math
 import os
 import secrets
-import socket
 import threading
 import time
-from abc import ABC, abstractmethod
 from collections.abc import Callable
 from time import monotonic
 from typing import Self
+from weakref import ref
 
 from . import arguments, kv_pb2
 from .arguments import Durability, Duration, Key, Value
 from .call_ids import CallSeries, new_client_number
-from .errors import ClientClosedError, InvalidArgumentError, LockLostError, LockTimeoutError, ShardKVError
+from .errors import ClientClosedError, LockLostError, LockTimeoutError, ShardKVError
 from .retries import retry_wait
 from .sessions import Session, finish
 from .writes import RunningWrite, WriteRequest
 
 logger = logging.getLogger("shardkv")
-DEFAULT_TTL_SECONDS = 15.0
-LEAST_TTL_MS = 100
+DEFAULT_TTL_SECONDS = 10.0
 FIRST_HOLD_SECONDS, LONGEST_HOLD_SECONDS = 1.0, 10.0
 """Of one request. The first is short, because only its answer tells the caller's place in the queue."""
-TRUSTED_SHARE = 0.99
-"""Of the time to live: the server's clock may run faster."""
-RENEW_AFTER_SHARE = 1 / 3
+TRUSTED_SHARE = 0.9
+"""Of the time to live. The rest is the holder's time to stop."""
+RENEW_AFTER_SHARE = 1 / 4
 
 
 def uptime() -> float:
@@ -46,8 +44,8 @@ class _Tenure:
     the shard refuses a Lock that arrives after it.
     """
 
-    def __init__(self, session: Session, key: bytes, name: bytes, ttl_ms: int, level: kv_pb2.Durability) -> None:
-        self.owner = name + b"/" + secrets.token_hex(8).encode()
+    def __init__(self, session: Session, key: bytes, name: bytes | None, ttl_ms: int, level: kv_pb2.Durability) -> None:
+        self.owner = (b"" if name is None else name + b"/") + secrets.token_hex(16).encode()
         self.token = 0
         self.renewed_at = -math.inf
         """When the request that granted or last renewed the lock was sent. The server counts from a later time."""
@@ -56,13 +54,9 @@ class _Tenure:
         self.is_granted = self.is_lost = self.is_over = False
         self._session, self._key, self._ttl_ms, self._level = session, key, ttl_ms, level
         self._process = os.getpid()
-        with session.link() as link:
-            self._shard = link.cluster.routing.map.shard_of(key)
-            self._spares = link.cluster.spare_series.setdefault(self._shard, [])
-        try:
-            self._series = self._spares.pop()
-        except IndexError:
-            self._series = CallSeries(new_client_number())
+        self._series: CallSeries | None = None
+        """None = no request can have been executed, so there is nothing to release."""
+        self._spares: list[CallSeries] = []
 
     @property
     def is_held(self) -> bool:
@@ -81,16 +75,15 @@ class _Tenure:
         return self.renewed_at + RENEW_AFTER_SHARE * self._ttl_ms / 1000
 
     async def acquire(self, wait: float) -> None:
-        """Raises ShardKVError. Whatever ends it early, it leaves no lock behind if the cluster can be reached."""
+        """Raises ShardKVError. `release` must follow, whatever ends it."""
+        end, timeout = monotonic() + wait, self._session.options.timeout
+        with await self._session.borrow(timeout) as link:
+            self._spares = link.cluster.spare_series.setdefault(link.cluster.routing.map.shard_of(self._key), [])
         try:
-            await self._wait_for_turn(wait)
-            self.is_granted = True
-        except BaseException:
-            await self.release()
-            raise
-
-    async def _wait_for_turn(self, wait: float) -> None:
-        end, ticket, failures = monotonic() + wait, 0, 0
+            self._series = self._spares.pop()
+        except IndexError:
+            self._series = CallSeries(new_client_number())
+        ticket, failures, has_arrived = 0, 0, False
         while True:
             sent_at, sent_uptime = monotonic(), uptime()
             hold = max(0.0, min(end - sent_at, LONGEST_HOLD_SECONDS if ticket else FIRST_HOLD_SECONDS))
@@ -98,12 +91,17 @@ class _Tenure:
                 key=self._key, owner=self.owner, ttl_ms=self._ttl_ms, wait_ms=math.ceil(hold * 1000), ticket=ticket
             )
             try:
-                response = await self._write(request, self._session.options.timeout, hold, self._series)
+                response = await self._write(request, timeout, hold, self._series)
+                has_arrived = True
                 if not response.condition_failed:
                     self.token, self.renewed_at, self._renewed_uptime = response.version, sent_at, sent_uptime
-                    if monotonic() < self.renew_at or await self._renew(self._ttl_ms / 1000, self._series):
-                        return
+                    if monotonic() < self.renew_at or await self._renew(timeout, self._series):
+                        break
             except ShardKVError as error:
+                has_arrived |= error.is_indeterminate
+                if not has_arrived:  # a cluster that has never answered may be the wrong one
+                    self._series = None
+                    raise
                 # The next request finds out what became of this one: the owner of a lock gets it again.
                 if not error.may_pass or monotonic() >= end:
                     raise
@@ -119,6 +117,9 @@ class _Tenure:
                     if response.condition_failed
                     else LockLostError(self._key)
                 )
+        if not self.is_held:
+            raise LockLostError(self._key, f"a call took longer than its TTL of {self._ttl_ms} ms; raise the TTL")
+        self.is_granted = True
 
     async def keep(self) -> None:
         """Renews the lock, and tries until its time is over. Afterwards `is_held` tells the outcome."""
@@ -140,12 +141,15 @@ class _Tenure:
         self.is_over = True
         if self._process != os.getpid():
             return False  # a forked child leaves it to its parent
+        if self._series is None:
+            return False
         request = kv_pb2.DeleteRequest(key=self._key, condition=kv_pb2.Condition(value=self.owner))
         try:
             response = await self._write(request, self._session.options.timeout, 0.0, self._series)
         except ShardKVError:
             return True
-        self._spares.append(self._series)
+        series, self._series = self._series, None
+        self._spares.append(series)
         return not response.condition_failed
 
     async def _renew(self, timeout: float, series: CallSeries | None = None) -> bool:
@@ -155,41 +159,39 @@ class _Tenure:
         if (await self._write(request, timeout, 0.0, series)).condition_failed:
             return False
         self.renewed_at, self._renewed_uptime = sent_at, sent_uptime
-        return monotonic() < self.end
+        return True
 
     async def _write(
         self, request: WriteRequest, timeout: float, hold: float, series: CallSeries | None
     ) -> kv_pb2.WriteResponse:
         """Without a series it takes the link's: a renewal may run beside the release, in another thread."""
         request.durability = self._level
-        with self._session.link() as link:
+        with await self._session.borrow(self._session.options.timeout) as link:
             route, deadline = link.cluster.route_of(self._key, timeout), monotonic() + hold + timeout
             link.cluster.budget.deposit()
-            return await RunningWrite(link, route, request, series or link.series[self._shard], deadline, hold).run()
+            return await RunningWrite(link, route, request, series or link.series[route.shard], deadline, hold).run()
 
     async def _sleep(self, seconds: float) -> None:
-        with self._session.link() as link:
+        with await self._session.borrow(self._session.options.timeout) as link:
             await link.sleep(seconds)
 
 
-class _Lock(ABC):
+class _Lock:
     def __init__(
         self,
         session: Session,
         key: Key,
         ttl: Duration,
         wait: Duration | None,
-        name: Value | None,
+        owner: Value | None,
         on_lost: Callable[[], object] | None,
         durability: Durability | None,
     ) -> None:
         self.key = arguments.key(key)
         self._session = session
         self._ttl_ms = arguments.ttl_ms(arguments.seconds("ttl", ttl))
-        if self._ttl_ms < LEAST_TTL_MS:
-            raise InvalidArgumentError(f"a lock's TTL is too short to renew: {self._ttl_ms} ms (least {LEAST_TTL_MS})")
         self._wait = math.inf if wait is None else arguments.seconds("wait", wait)
-        self._name = None if name is None else arguments.data("name", name)
+        self._name = None if owner is None else arguments.data("owner", owner)
         if on_lost is not None and not callable(on_lost):
             raise TypeError(f"on_lost must be a function, not {type(on_lost).__name__}")
         self._on_lost = on_lost
@@ -198,12 +200,12 @@ class _Lock(ABC):
 
     @property
     def token(self) -> int:
-        """The fencing token: each later holder has a greater one. Send it with all that the lock protects."""
+        """The fencing token: each later holder has a greater one. It exceeds 2^53: in JSON, send it as a string."""
         return self._begun().token
 
     @property
     def owner(self) -> bytes:
-        """The key's value while the lock is held: the name, a slash, and random digits."""
+        """The key's value while the lock is held: the owner's name and a slash, if given, and random digits."""
         return self._begun().owner
 
     @property
@@ -216,96 +218,155 @@ class _Lock(ABC):
         if not self.is_held:
             raise LockLostError(self.key)
 
-    @abstractmethod
-    def _tell_holder(self) -> None: ...
-
     def _begin(self) -> _Tenure:
         if self._tenure and not self._tenure.is_over:
             raise RuntimeError("this lock object is in use: call `lock` again for each thread or task that wants it")
-        name = f"{socket.gethostname()}:{os.getpid()}".encode() if self._name is None else self._name
-        self._tenure = _Tenure(self._session, self.key, name, self._ttl_ms, self._level)
+        self._tenure = _Tenure(self._session, self.key, self._name, self._ttl_ms, self._level)
         return self._tenure
 
     def _begun(self) -> _Tenure:
         if self._tenure is None:
-            raise RuntimeError("the lock was not taken: use it in `with`")
+            raise RuntimeError("the lock was not taken: use it in `with`, or call `acquire`")
         return self._tenure
 
-    def _report(self, tenure: _Tenure) -> None:
-        """When the renewals have ended."""
-        if tenure.is_lost and not tenure.is_over:
-            self._tell_holder()
-            if self._on_lost:
-                self._on_lost()
+    def _end(self) -> tuple[_Tenure, bool] | None:
+        """Ends the tenure. Returns it, and whether the lock was held until now; None = it was released before."""
+        tenure = self._begun()
+        if tenure.is_over:
+            return None
+        if not tenure.is_granted:
+            raise RuntimeError("the lock is still being acquired: cancel that call instead")
+        was_held, tenure.is_over = tenure.is_held, True
+        return tenure, was_held
 
 
 class Lock(_Lock):
-    """`with` waits for the lock, renews it in a thread, and releases it.
+    """`with` calls `acquire` and `release`. A thread renews the lock between them, while the handle exists.
 
-    If the lock is lost, that thread sets `lost` and calls `on_lost`, and the end of the block raises LockLostError.
+    If the lock is lost, that thread sets `lost` and calls `on_lost`, and the release raises LockLostError.
     """
 
     lost: threading.Event
     """Set when the lock is lost. `lost.wait(seconds)` is a sleep that ends then."""
 
-    def __enter__(self) -> Self:
+    def acquire(self) -> Self:
+        """Waits for the lock, and returns this handle. Raises LockTimeoutError, or the errors of a write."""
         tenure = self._begin()
         self.lost, self._released = threading.Event(), threading.Event()
-        finish(tenure.acquire(self._wait))
         try:
-            threading.Thread(target=self._keep, args=(tenure, self._released), name="shardkv-lock", daemon=True).start()
+            finish(tenure.acquire(self._wait))
+            state = ref(self), tenure, self._released
+            threading.Thread(target=self._keep, args=state, name="shardkv-lock", daemon=True).start()
         except BaseException:
             finish(tenure.release())
             raise
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        tenure = self._begun()
-        was_held = tenure.is_held
+    def release(self) -> None:
+        """Frees the lock, from any thread. Raises LockLostError if it was lost. A second call does nothing."""
+        if not (ending := self._end()):
+            return
+        tenure, was_held = ending
         self._released.set()
-        was_held &= finish(tenure.release())
-        if not was_held and kind is None:
+        try:
+            was_held &= finish(tenure.release())
+        except BaseException:  # an interrupt, or gevent's timeout
+            finish(tenure.release())
+            raise
+        if not was_held:
             raise LockLostError(self.key)
 
-    def _keep(self, tenure: _Tenure, released: threading.Event) -> None:
-        while tenure.is_held and not released.wait(tenure.renew_at - monotonic()):
-            finish(tenure.keep())
-        self._report(tenure)
+    def __enter__(self) -> Self:
+        return self.acquire()
 
-    def _tell_holder(self) -> None:
-        self.lost.set()
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: object) -> None:
+        try:
+            self.release()
+        except LockLostError:
+            if isinstance(error, Exception | None):
+                raise
+
+    @staticmethod
+    def _keep(handle: ref[Lock], tenure: _Tenure, released: threading.Event) -> None:
+        while tenure.is_held and not released.wait(tenure.renew_at - monotonic()) and handle():
+            finish(tenure.keep())
+        if not tenure.is_over and (lock := handle()):
+            lock.lost.set()
+            if lock._on_lost:
+                lock._on_lost()
 
 
 class AsyncLock(_Lock):
-    """`async with` waits for the lock, renews it in a task, and releases it.
+    """`async with` calls `acquire` and `release`. A task renews the lock between them, while the handle exists.
 
-    If the lock is lost, it calls `on_lost`, and cancels the block as `asyncio.timeout` does. That raises LockLostError.
+    If the lock is lost, that task sets `lost` and calls `on_lost`, and the release raises LockLostError. It also
+    cancels the block of an `async with`, as `asyncio.timeout` does.
     """
 
-    async def __aenter__(self) -> Self:
+    lost: asyncio.Event
+    """Set when the lock is lost."""
+
+    async def acquire(self) -> Self:
+        """Waits for the lock, and returns this handle. Raises LockTimeoutError, or the errors of a write."""
         tenure = self._begin()
-        await tenure.acquire(self._wait)
-        holder = asyncio.current_task()
-        assert holder
-        self._holder, self._cancellations, self._has_cancelled = holder, holder.cancelling(), False
-        self._keeper = asyncio.create_task(self._keep(tenure))
+        self.lost = asyncio.Event()
+        self._holder: asyncio.Task[object] | None = None
+        try:
+            await tenure.acquire(self._wait)
+        except (Exception, asyncio.CancelledError):
+            await _release_despite_cancellation(tenure)
+            raise
+        self._keeper = asyncio.create_task(self._keep(ref(self), tenure))
+        return self
+
+    async def release(self) -> None:
+        """Frees the lock, even if cancelled. Raises LockLostError if it was lost. A second call does nothing."""
+        if not (ending := self._end()):
+            return
+        tenure, was_held = ending
+        self._keeper.cancel()
+        if not await _release_despite_cancellation(tenure) or not was_held:
+            raise LockLostError(self.key)
+
+    async def __aenter__(self) -> Self:
+        await self.acquire()
+        self._holder = asyncio.current_task()
+        assert self._holder
+        self._cancellations = self._holder.cancelling()
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, _: object) -> None:
-        tenure = self._begun()
-        was_held = tenure.is_held
-        self._keeper.cancel()
-        is_own_cancellation = self._has_cancelled and self._holder.uncancel() <= self._cancellations
-        was_held &= await tenure.release()
-        if not was_held and (kind is None or (kind is asyncio.CancelledError and is_own_cancellation)):
-            raise LockLostError(self.key) from error
+        assert self._holder
+        is_own_cancellation = self.lost.is_set() and self._holder.uncancel() <= self._cancellations
+        try:
+            await self.release()
+        except LockLostError as lost:
+            if isinstance(error, Exception | None) or (kind is asyncio.CancelledError and is_own_cancellation):
+                raise lost from error
 
-    async def _keep(self, tenure: _Tenure) -> None:
+    @staticmethod
+    async def _keep(handle: ref[AsyncLock], tenure: _Tenure) -> None:
         while tenure.is_held:
             await asyncio.sleep(tenure.renew_at - monotonic())
+            if not handle():
+                return
             await tenure.keep()
-        self._report(tenure)
+        if lock := handle():
+            lock.lost.set()
+            if lock._holder:
+                lock._holder.cancel()
+            if lock._on_lost:
+                lock._on_lost()
 
-    def _tell_holder(self) -> None:
-        self._has_cancelled = True
-        self._holder.cancel()
+
+async def _release_despite_cancellation(tenure: _Tenure) -> bool:
+    """Defers a cancellation until the release has ended, since the caller may close the client next."""
+    release, cancellation = asyncio.create_task(tenure.release()), None
+    while not release.done():
+        try:
+            await asyncio.wait([release])
+        except asyncio.CancelledError as error:
+            cancellation = error
+    if cancellation:
+        raise cancellation
+    return release.result()

@@ -5,8 +5,9 @@ from __future__ import annotations
 import heapq
 import itertools
 import select
+import time
 from collections.abc import Callable
-from time import monotonic, sleep
+from time import monotonic
 from typing import Protocol
 
 Callback = Callable[[], object]
@@ -51,7 +52,7 @@ class _Select:
 
     def poll(self, milliseconds: float) -> list[tuple[int, int]]:
         if not self._events:
-            sleep(milliseconds / 1000)
+            time.sleep(milliseconds / 1000)  # looked up now: eventlet may have patched it
             return []
         readers, writers = (
             [each for each, events in self._events.items() if events & kind] for kind in (_READ, _WRITE)

@@ -14,7 +14,7 @@ from pathlib import Path
 from . import arguments, kv_pb2
 from .cluster import Cluster
 from .connection import Waiter
-from .errors import InvalidArgumentError, ShardMapError, failure_of
+from .errors import ClientClosedError, InvalidArgumentError, ShardMapError, failure_of
 from .frames import Method
 from .links import Link
 from .replica_errors import ReplicaError, ReplicaFailure, decoded
@@ -36,8 +36,11 @@ class MapSource(ABC):
     """
 
     @abstractmethod
-    async def start(self, link: Link) -> None:
-        """Takes the first map; raises ShardKVError if there is none."""
+    def prepare(self, cluster: Cluster) -> None:
+        """Tells a new client what is known without the network. Raises ShardMapError."""
+
+    async def fetch(self, link: Link, deadline: float) -> None:  # noqa: B027
+        """Gets the first map, if `prepare` had none. Raises ShardKVError."""
 
     @abstractmethod
     def look(self, link: Link) -> None:
@@ -57,14 +60,14 @@ class MapFile(MapSource):
         self._read_at = 0.0
         self._refused: str | None = None
 
-    async def start(self, link: Link) -> None:
+    def prepare(self, cluster: Cluster) -> None:
         try:
             self._look = self._stat()
             self._content = self._read()
             shard_map = parse_shard_map(self._content)
         except ShardMapError as error:
             raise ShardMapError(error.faults, str(self._path)) from error.__cause__
-        link.cluster.follow(shard_map, self._number(shard_map, None))
+        cluster.follow(shard_map, self._number(shard_map, None))
 
     def look(self, link: Link) -> None:
         try:
@@ -132,19 +135,20 @@ class MapServers(MapSource):
 
     ASK_SECONDS = 1.0
 
-    def __init__(self, addresses: Sequence[str]) -> None:
+    def __init__(self, addresses: Sequence[str], is_routed: bool = False) -> None:
+        self._is_routed = is_routed
         self._addresses = {address: _parse_address(address) for address in addresses}
         self._ask_at = 0.0
         self._turn = 0
         """Names the node to ask. It stays while that node answers."""
 
-    async def start(self, link: Link) -> None:
-        """Asks one node after the other, each for its share of a call's time."""
-        link.cluster.add_seeds(self._addresses)
-        deadline = time.monotonic() + link.cluster.options.timeout
-        self._ask_at = deadline
+    def prepare(self, cluster: Cluster) -> None:
+        cluster.set_seeds(self._addresses, self._is_routed)
+
+    async def fetch(self, link: Link, deadline: float) -> None:
+        """Asks one node after the other, each for its share of the time."""
         failures = []
-        for number, name in enumerate(self._addresses):
+        for number, name in enumerate(sorted(self._addresses, key=link.cluster.fallback.is_unreachable)):
             share = (deadline - time.monotonic()) / (len(self._addresses) - number)
             end = time.monotonic() + share
             answer = link.start(name, Method.GET_SHARD_MAP, b"", share, Waiter())
@@ -163,7 +167,7 @@ class MapServers(MapSource):
             else:
                 self._ask_at = time.monotonic() + self.ASK_SECONDS
                 return
-        raise failure_of(failures)
+        raise ClientClosedError("the client was closed") if link.cluster.is_closed else failure_of(failures)
 
     def look(self, link: Link) -> None:
         if time.monotonic() < self._ask_at or not link.cluster.has_map:
@@ -204,18 +208,22 @@ def map_source(cluster: str | os.PathLike[str] | None, nodes: Sequence[str]) -> 
             raise InvalidArgumentError("give a URL, a shard map's file or addresses of nodes, but only one of them")
         return MapServers(addresses)
     if cluster is None:
-        return MapServers(_addresses_in("SHARDKV_URL", os.environ.get("SHARDKV_URL") or DEFAULT_URL))
+        url, file = os.environ.get("SHARDKV_URL"), os.environ.get("SHARDKV_SHARDMAP")
+        return MapFile(file) if file and not url else _servers_in("SHARDKV_URL", url or DEFAULT_URL)
     if isinstance(cluster, str) and "://" in cluster:
-        return MapServers(_addresses_in("the URL", cluster))
+        return _servers_in("the URL", cluster)
     return MapFile(cluster)
 
 
-def _addresses_in(what: str, url: str) -> list[str]:
+def _servers_in(what: str, url: str) -> MapServers:
     """The error does not show the URL, which may have a password."""
-    hosts = url[len(SCHEME) :].removesuffix("/")
-    if not url.lower().startswith(SCHEME) or re.search(r"[/@?#\s]", hosts) or "" in hosts.split(","):
-        raise InvalidArgumentError(f"{what} must be {SCHEME}HOST:PORT,HOST:PORT,… without a user, path or query")
-    return [host if ":" in host.rpartition("]")[2] else f"{host}:{DEFAULT_PORT}" for host in hosts.split(",")]
+    match = re.fullmatch(rf"(?i:{SCHEME})([^/@?#\s]+)/?(?:\?routed=(true|false))?", url)
+    if not match or "" in (hosts := match[1].split(",")):
+        raise InvalidArgumentError(
+            f"{what} must be {SCHEME}HOST:PORT,HOST:PORT,… without a user or path; the only option is ?routed=true"
+        )
+    addresses = [host if ":" in host.rpartition("]")[2] else f"{host}:{DEFAULT_PORT}" for host in hosts]
+    return MapServers(addresses, is_routed=match[2] == "true")
 
 
 def _parse_address(text: str) -> Address:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-import ssl
+import os
 from dataclasses import dataclass, field
+from ssl import SSLContext
+from typing import Literal
 
 from . import kv_pb2
 from .arguments import Durability, Duration, durability, number, seconds
 from .errors import InvalidArgumentError
 
+File = str | os.PathLike[str]
 _LEVELS = {None: kv_pb2.OF_SERVER, "memory": kv_pb2.MEMORY, "logged": kv_pb2.LOGGED, "durable": kv_pb2.DURABLE}
 
 
@@ -33,23 +36,35 @@ class Options:
     """How many retries and hedges each request allows."""
     retry_floor: float = 10.0
     """How many a second are allowed in any case."""
-    max_concurrent_keys: int = 1000
+    max_concurrent_keys: int = 1024
     """How many keys of one call with many are under way at once."""
 
-    tls: ssl.SSLContext | None = None
-    """For servers that speak TLS, such as `ssl.create_default_context(cafile="ca.pem")`; None = without encryption."""
+    tls: File | SSLContext | Literal[False] | None = None
+    """The PEM file of the servers' CA, or a context of your own. None = the file SHARDKV_TLS_CA, if that variable is
+    set; False = no TLS, whatever the variables say."""
+    tls_certificate: File | None = None
+    """The client's PEM certificate, for servers that want one; None = SHARDKV_TLS_CERTIFICATE with SHARDKV_TLS_KEY."""
+    tls_key: File | None = None
+    """The certificate's private key, if it is in a file of its own."""
     tls_server_name: str | None = None
     """The name in the servers' certificates, if it is not the host by which each is reached."""
     token: str | None = field(default=None, repr=False)
-    """What the client shows to servers that want it; see `shardkv token`. Whitespace around it is removed."""
+    """As `shardkv token` printed it; whitespace around it is removed. None = SHARDKV_TOKEN; empty = no token."""
 
     def __post_init__(self) -> None:
         """Raises TypeError and InvalidArgumentError."""
         durability(self.durability)
         if not isinstance(self.replicate, bool):
             raise TypeError(f"replicate must be a bool, not {type(self.replicate).__name__}")
-        if not isinstance(self.tls, ssl.SSLContext | None):
-            raise TypeError(f"tls must be an ssl.SSLContext, not {type(self.tls).__name__}")
+        if self.tls is not False and not isinstance(self.tls, str | os.PathLike | SSLContext | None):
+            raise TypeError(f"tls must be the CA's file name or an ssl.SSLContext, not {type(self.tls).__name__}")
+        if self.tls == "":
+            raise InvalidArgumentError("tls is empty: give the CA's file name, or False for no TLS")
+        for name in ("tls_certificate", "tls_key"):
+            if not isinstance(getattr(self, name), str | os.PathLike | None):
+                raise TypeError(f"{name} must be a file name, not {type(getattr(self, name)).__name__}")
+            if getattr(self, name) and isinstance(self.tls, SSLContext | bool):
+                raise InvalidArgumentError(f"{name} needs a file name as tls; for a context, call its load_cert_chain")
         for name in ("tls_server_name", "token"):
             if not isinstance(getattr(self, name), str | None):
                 raise TypeError(f"{name} must be a str, not {type(getattr(self, name)).__name__}")

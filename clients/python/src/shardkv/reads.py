@@ -31,15 +31,16 @@ def first_patience(options: Options, timeout: float, members: int) -> float:
     return min(options.attempt_timeout, timeout / members, options.hedge_after or timeout)
 
 
-async def get(link: Link, key: bytes, request: bytes, timeout: float) -> kv_pb2.GetResponse:
+async def get(link: Link, key: bytes, request: bytes, began: float, timeout: float) -> kv_pb2.GetResponse:
     """Nearly every Get ends with its first attempt, so only the others pay for a RunningRead. Raises ShardKVError."""
-    cluster, began = link.cluster, monotonic()
+    cluster, now = link.cluster, monotonic()
     route = cluster.route_of(key, timeout)
+    timeout -= now - began
     nodes = cluster.read_order(route.members)
     cluster.budget.deposit()
     answer = link.start(nodes[0], _GET, request, timeout, Waiter())
     try:
-        await link.wait(answer.waiter, began + first_patience(cluster.options, timeout, len(nodes)))
+        await link.wait(answer.waiter, now + first_patience(cluster.options, timeout, len(nodes)))
     except BaseException:
         answer.cancel()
         raise
@@ -50,8 +51,8 @@ async def get(link: Link, key: bytes, request: bytes, timeout: float) -> kv_pb2.
             return response
         except ReplicaError:
             pass  # the RunningRead meets it again
-    read = RunningRead(link, route, _GET, request, kv_pb2.GetResponse, began + timeout)
-    read.adopt(nodes, answer, began)
+    read = RunningRead(link, route, _GET, request, kv_pb2.GetResponse, now + timeout)
+    read.adopt(nodes, answer, now)
     return await read.run()
 
 
@@ -120,7 +121,7 @@ class RunningRead(RunningCall[AnyMessage]):
                 return None
             raise self._failure(NO_ANSWER)
         if soonest > now:
-            return Wait(soonest)
+            return Wait(soonest, looks_for_view=self._route.is_routed)
         candidate = times[soonest]
         if (is_waiting or self._is_retry) and not self._pay_for_retry(candidate):
             if not is_waiting:
@@ -156,6 +157,8 @@ class RunningRead(RunningCall[AnyMessage]):
         for candidate in self._candidates:
             if candidate.node == attempt.node:
                 may_pass = error.is_transient or error.may_have_executed or error.code is StatusCode.DEADLINE_EXCEEDED
+                # A load balancer may give the next connection to a node that lives.
+                may_pass |= attempt.node in self._cluster.fallback.seeds and error.is_unsent and not error.reason
                 candidate.is_under_way = False
                 candidate.ask_at = now + retry_wait(error, candidate.failures) if may_pass else None
                 candidate.failures += 1

@@ -26,6 +26,8 @@ class Route:
     """Tells the primary's processes apart; 0 = unknown."""
     joining: tuple[str, ...] = ()
     """The replicas that get writes, and answer no reads yet."""
+    is_routed: bool = False
+    """The members are seeds, which take each request to the right replica."""
 
     @property
     def has_view(self) -> bool:

@@ -17,7 +17,7 @@ from .links import Link
 from .replica_errors import ReplicaError, ReplicaFailure
 from .retries import RetryBudget, SharedRetries
 from .routing import NO_VIEW, Route
-from .status import StatusCode
+from .status import Reason, StatusCode
 
 Response = TypeVar("Response")
 NO_ANSWER = ReplicaError(StatusCode.DEADLINE_EXCEEDED, "no answer in time")
@@ -155,7 +155,7 @@ class RunningCall(ABC, Generic[Response]):
         return now >= attempt.patience_end
 
     def _follow_route(self) -> None:
-        route = self._cluster.routing.route(self._route.shard)
+        route = self._cluster.current_route(self._route.shard)
         if route.members:  # else the one that was good is kept: the map is only a hint
             self._route = route
 
@@ -197,8 +197,14 @@ class RunningCall(ABC, Generic[Response]):
         if self._cluster.is_closed and not self._may_have_happened:
             return ClientClosedError("the client was closed")
         failures = self._failures | {(attempt.node, True): silence for attempt in self._under_way}
-        return failure_of(
+        failure = failure_of(
             [ReplicaFailure.of(node, error) for (node, _), error in failures.items()],
             is_indeterminate=self._may_have_happened,
             is_budget_exhausted=self._is_budget_exhausted,
         )
+        # Behind a forwarder, strangers at the nodes' own addresses are normal. Only those at the seeds count then.
+        seeds = self._cluster.fallback.seeds
+        strangers = [node for (node, _), error in failures.items() if error.reason is Reason.STRANGER]
+        is_replaced = any(node in seeds or not seeds for node in strangers)
+        failure.is_wrong_cluster = is_replaced and all(error.is_silence for error in failures.values())
+        return failure

@@ -8,13 +8,17 @@ from time import monotonic
 from . import arguments, kv_pb2
 from .arguments import Duration, Key
 from .cluster import check_timeout
+from .errors import ShardKVError
 from .frames import Method
 from .operations import seconds_left
 from .reads import ReadAtAnyNode
+from .retries import retry_wait
 from .sessions import Session
 
 PAGE_SECONDS = 1.0
 """A node that lives may take so long for a page before another one is asked too."""
+RETRY_SECONDS = 30.0
+"""How long a scan that has begun retries a page."""
 
 
 @dataclass(frozen=True)
@@ -43,10 +47,22 @@ class Pages:
 
     async def next(self) -> list[Item]:
         """The next page, which may be empty. Raises ShardKVError."""
+        end, failures = monotonic() + RETRY_SECONDS, 0
+        while True:
+            try:
+                return await self._read()
+            except ShardKVError as error:
+                if not self._request.page_token or not error.may_pass or monotonic() >= end:
+                    raise
+            with await self._session.borrow(self._timeout) as link:
+                await link.sleep(retry_wait(None, failures))
+            failures += 1
+
+    async def _read(self) -> list[Item]:
         request, deadline = self._request.SerializeToString(), monotonic() + self._timeout
-        with self._session.link() as link:
+        with await self._session.borrow(self._timeout) as link:
             link.cluster.budget.deposit()
-            route = link.cluster.routing.route(self._shard)
+            route = link.cluster.current_route(self._shard)
             read = ReadAtAnyNode(link, route, Method.SCAN, request, kv_pb2.ScanResponse, deadline, PAGE_SECONDS)
             page = await read.run()
         self._request.page_token, self._shard = page.next_page_token, page.next_shard

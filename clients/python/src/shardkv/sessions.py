@@ -4,32 +4,36 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 from collections.abc import Coroutine
 from time import monotonic
 from typing import Any, Protocol, TypeVar
 from weakref import ref
 
 from . import forks
-from .cluster import Cluster
+from .cluster import Cluster, check_timeout
 from .connection import Waiter
 from .errors import ClientClosedError, ShardKVError
 from .links import Link
 from .loops import CallerLoop
 from .map_sources import MapSource
 from .options import Options
+from .shared_link import SharedLink, suspend
 
 Result = TypeVar("Result")
 STALE_SECONDS = 0.001
 """A blocking link that has rested for longer first reads what has come meanwhile, such as GOAWAY."""
 LEAST_WAIT_SECONDS = 0.001
 """uvloop's timers count whole milliseconds."""
+PRIVATE_LINKS = 8
+"""So many blocking calls at once run in their callers' threads. Further calls share one link."""
 
 
 class Session(Protocol):
     options: Options
 
-    def link(self) -> Link:
-        """For one call, in `with`. Raises ClientClosedError."""
+    async def borrow(self, timeout: float) -> Link:
+        """A link for one call, in `with`. Waits up to `timeout` seconds for the first map. Raises ShardKVError."""
 
 
 class AsyncioLink(Link):
@@ -63,61 +67,58 @@ class AsyncioLink(Link):
 
 
 class AsyncioSession:
-    """Is opened and closed in turn, any number of times: in one event loop of one process."""
+    """Has one link, in the event loop that uses it. After a fork, or when that loop is closed, it makes a new one."""
 
     def __init__(self, source: MapSource, options: Options) -> None:
         self.options = options
+        self.cluster = Cluster(options)
         self._source = source
         self._link: AsyncioLink | None = None
-        self._parents: Cluster | None = None
-        """In a forked child: what the parent knew."""
+        source.prepare(self.cluster)
         forks.watch(self)
 
-    @property
-    def cluster(self) -> Cluster:
-        """For a look from any thread."""
-        return self._open_link().cluster
-
     def link(self) -> Link:
-        link = self._open_link()
-        if link.event_loop is not asyncio.get_running_loop():
-            raise ClientClosedError("the client was opened in another event loop: open one client in each event loop")
+        """Raises ClientClosedError."""
+        if self._link and self._link.event_loop is asyncio.get_running_loop():
+            return self._link
+        if self.cluster.is_closed:
+            raise ClientClosedError
+        if self._link:
+            self.close()
+            self.cluster = self.cluster.successor()
+        self._link = AsyncioLink(self.cluster, self._source)
+        return self._link
+
+    async def borrow(self, timeout: float) -> Link:
+        link = self.link()
+        if not link.cluster.has_map:
+            check_timeout(timeout)
+            await link.await_map(self._source.fetch, monotonic() + timeout)
         return link
 
-    async def open(self) -> None:
-        """Raises ShardKVError if there is no map."""
+    def open(self) -> None:
+        """A closed session begins again, as that of a new client."""
         if self._link and not self._link.event_loop.is_closed():
             raise ClientClosedError("the client is open already: close it first, or open another one")
-        self.close()
-        cluster = self._parents.for_child() if self._parents else Cluster(self.options)
-        self._link = link = AsyncioLink(cluster, self._source)
-        try:
-            if not cluster.has_map:
-                await self._source.start(link)
-        except BaseException:
-            if self._link is link:
-                self.close()
-            raise
+        if self.cluster.is_closed:
+            cluster = Cluster(self.options, self.cluster.credentials)
+            self._source.prepare(cluster)
+            self.cluster = cluster
+        self.link()
 
     def close(self) -> None:
         """Fails what is under way."""
-        if link := self._link:
-            if not link.event_loop.is_closed():
-                self.link()
-            self._link, link.cluster.is_closed = None, True
+        link = self._link
+        if link and not link.event_loop.is_closed() and link.event_loop is not asyncio.get_running_loop():
+            raise ClientClosedError("the client is in use in another event loop: make one client for each event loop")
+        self._link, self.cluster.is_closed = None, True
+        if link:
             link.close()
 
     def after_fork(self) -> None:
-        """In a forked child nothing is open. What is opened there begins with the parent's map."""
         if self._link:
-            forks.keep(self._link)
-            self._link.connections.leave_to_parent()
-            self._parents, self._link = self._link.cluster, None
-
-    def _open_link(self) -> AsyncioLink:
-        if self._link is None:
-            raise ClientClosedError("the client is closed, or was not opened: use it in `async with`")
-        return self._link
+            self._link.leave_to_parent()
+            self.cluster, self._link = self.cluster.successor(), None
 
 
 class BlockingLink(Link):
@@ -159,40 +160,56 @@ class BlockingLink(Link):
 
 
 class BlockingSession:
-    """Lends a link to each call, so there are as many links as calls have run at once.
+    """Lends a link to each call: one of its own while there are few calls, and else the shared one.
 
     It takes no lock: a signal's handler or a finalizer may make a call in the middle of another one.
     """
 
-    def __init__(self, source: MapSource, options: Options) -> None:
-        self.options = options
+    def __init__(self, source: MapSource, cluster: Cluster) -> None:
+        self.options = cluster.options
         self._source = source
-        self._cluster = Cluster(options)
+        self._cluster = cluster
         self._idle: list[BlockingLink] = []
         self._links: set[ref[BlockingLink]] = set()
+        self._shared: dict[Cluster, SharedLink] = {}
+        """At most one. `setdefault` decides a race to make it."""
+        source.prepare(cluster)
         forks.watch(self)
 
     def __del__(self) -> None:
         self.close()
 
-    def open(self) -> None:
-        """Raises ShardKVError if there is no map."""
-        try:
-            with self.link() as link:
-                finish(self._source.start(link))
-        except BaseException:
-            self.close()
-            raise
+    async def borrow(self, timeout: float) -> Link:
+        if not self._cluster.has_map:
+            check_timeout(timeout)
+            deadline = monotonic() + timeout
+            with await suspend(self) as link:
+                await link.await_map(self._source.fetch, deadline)
+        return await suspend(self)  # type: ignore[no-any-return]
 
-    def link(self) -> Link:
+    def choose_link(self) -> BlockingLink | SharedLink:
+        """Raises ClientClosedError."""
         if self._cluster.is_closed:
             raise ClientClosedError
         try:
             return self._idle.pop()
         except IndexError:
-            link = BlockingLink(self._cluster, self._source, self._idle)
-            self._links.add(ref(link, self._links.discard))
-            return link
+            pass
+        busy = sum(not each.connections.is_closed for known in list(self._links) if (each := known()))
+        if busy >= PRIVATE_LINKS and not sys.is_finalizing() and (shared := self._shared_link()).takes_calls:
+            return shared
+        link = BlockingLink(self._cluster, self._source, self._idle)
+        self._links.add(ref(link, self._links.discard))
+        return link
+
+    def _shared_link(self) -> SharedLink:
+        if self._cluster not in self._shared:
+            link = SharedLink(self._cluster, self._source.look)
+            if self._shared.setdefault(self._cluster, link) is link:
+                link.start_thread()
+            else:
+                link.end()
+        return self._shared[self._cluster]
 
     def close(self) -> None:
         """A link that is in use closes itself at its next look."""
@@ -201,13 +218,12 @@ class BlockingSession:
 
     def after_fork(self) -> None:
         """The child draws new call ids. If a signal's handler forked amid a call, that link never comes back."""
-        for known in list(self._links):
-            if link := known():
-                forks.keep(link)
-                link.connections.leave_to_parent()
-        self._idle, self._links = [], set()
+        for link in (*(known() for known in list(self._links)), *self._shared.values()):
+            if link:
+                link.leave_to_parent()
+        self._idle, self._links, self._shared = [], set(), {}
         if not self._cluster.is_closed:
-            self._cluster = self._cluster.for_child()
+            self._cluster = self._cluster.successor()
 
 
 def close_all(idle: list[BlockingLink]) -> None:
@@ -217,9 +233,17 @@ def close_all(idle: list[BlockingLink]) -> None:
 
 
 def finish(call: Coroutine[Any, Any, Result]) -> Result:
-    """Runs a call of a blocking session, which never suspends."""
+    """Runs a call of a blocking session. In this thread it suspends only to ask its session for a link."""
     try:
-        call.send(None)
+        session = call.send(None)
+        while True:
+            try:
+                link = session.choose_link()
+            except ClientClosedError as error:
+                session = call.throw(error)
+                continue
+            if type(link) is SharedLink:
+                return link.run(call)
+            session = call.send(link)
     except StopIteration as done:
         return done.value  # type: ignore[no-any-return]
-    raise AssertionError("a blocking call was suspended")

@@ -14,19 +14,17 @@ from typing import Any
 
 from .forks import close_copy
 from .loops import Loop, Timer
-from .options import Options
 from .shard_map import Address
+from .tls import TLSSession
 
 Target = tuple[Any, ...]
 """What getaddrinfo answers: family, kind, protocol, name, socket address."""
 READ_BYTES = 1 << 16
-"""More than a record of TLS, so that no bytes stay behind in OpenSSL."""
 LOOK_UP_POLL_SECONDS = 0.002
 KEEPALIVE_SECONDS = 30
 """Firewalls forget idle connections, and a blocking client sends nothing between its calls."""
 _IDNA = codecs.lookup("idna")
 """Loaded now: a call in a signal's handler would not find a codec that the interrupted call is loading."""
-_WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
 class LookUp:
@@ -63,15 +61,16 @@ class Stream:
         self,
         loop: Loop,
         look_up: LookUp,
-        host: str,
-        options: Options,
+        connect_timeout: float,
+        new_tls: Callable[[], TLSSession | None],
         received: Callable[[bytes], None],
         lost: Callable[[OSError | None], None],
     ) -> None:
-        self._loop, self._options, self._host = loop, options, host
+        self.tls: TLSSession | None = None
+        self._loop, self._new_tls = loop, new_tls
         self._received, self._lost = received, lost
         self._socket: socket.socket | None = None
-        self._connect_end = monotonic() + options.connect_timeout
+        self._connect_end = monotonic() + connect_timeout
         self._timer: Timer = loop.call_later(0, lambda: self._await(look_up))
         self._is_open = self._is_closed = self._is_blocked = False
         self._waiting: list[bytes] = []
@@ -134,58 +133,65 @@ class Stream:
 
     def _begin(self, opened: socket.socket) -> None:
         self._unwatch()
-        if not (tls := self._options.tls):
-            self._open(opened)
-            return
-        name = self._options.tls_server_name or self._host
-        try:
-            self._socket = secure = tls.wrap_socket(opened, server_hostname=name, do_handshake_on_connect=False)
-        except (OSError, ValueError) as error:
-            self._lose(error if isinstance(error, OSError) else ssl.SSLError(str(error)))
-            return
-        self._shake_hands(secure)
-
-    def _shake_hands(self, secure: ssl.SSLSocket) -> None:
-        self._unwatch()
-        try:
-            secure.do_handshake()
-        except ssl.SSLWantReadError:
-            self._loop.add_reader(secure.fileno(), lambda: self._shake_hands(secure))
-        except ssl.SSLWantWriteError:
-            self._loop.add_writer(secure.fileno(), lambda: self._shake_hands(secure))
-        except OSError as error:
-            self._lose(error)
-        else:
-            self._open(secure)
-
-    def _open(self, opened: socket.socket) -> None:
-        self._is_open = True
         self._loop.add_reader(opened.fileno(), self._read)
-        self._flush()
+        try:
+            self.tls = self._new_tls()
+        except ssl.SSLError as error:
+            self._lose(error)
+            return
+        if self.tls:
+            self._decrypt(self.tls, b"")
+        else:
+            self._is_open = True
+            self._flush()
+
+    def _decrypt(self, tls: TLSSession, data: bytes) -> None:
+        try:
+            tls.decrypt(data, self._received)
+        except ssl.SSLError as error:
+            if self._socket:
+                with contextlib.suppress(OSError):
+                    self._socket.send(tls.encrypt(b""))  # the alert tells the server's log why
+            self._lose(error)
+            return
+        if not self._is_open and not self._is_closed:
+            self._is_open = tls.is_established
+            self._sending = bytes(self._sending) + (handshake := tls.encrypt(b""))
+            self.unsent_bytes += len(handshake)
+            self._flush()
 
     def _read(self) -> None:
         assert self._socket
         try:
             data = self._socket.recv(READ_BYTES)
-        except _WOULD_BLOCK:
+        except BlockingIOError:
             return
         except OSError as error:
             self._lose(error)
             return
-        if data:
-            self._received(data)
-        else:
+        if not data:
             self._lose(None)
+        elif self.tls:
+            self._decrypt(self.tls, data)
+        else:
+            self._received(data)
+
+    def _take_waiting(self) -> bytes:
+        data, self._waiting = b"".join(self._waiting), []
+        if not self.tls:
+            return data
+        records = self.tls.encrypt(data)
+        self.unsent_bytes += len(records) - len(data)
+        return records
 
     def _flush(self) -> None:
-        if not self._is_open or not self._socket:
+        if not self._socket:
             return
-        while self.unsent_bytes:
-            if not self._sending:
-                self._sending, self._waiting = b"".join(self._waiting), []
+        while self._sending or (self._waiting and self._is_open):
             try:
+                self._sending = self._sending or self._take_waiting()
                 sent = self._socket.send(self._sending)
-            except _WOULD_BLOCK:
+            except BlockingIOError:
                 if not self._is_blocked:
                     self._is_blocked = True
                     self._loop.add_writer(self._socket.fileno(), self._flush)

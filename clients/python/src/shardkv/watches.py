@@ -77,7 +77,7 @@ class _Watch:
                     raise
                 if not failures:
                     logger.warning("the watch of %r tries again: %s", self._request.key, error)
-                with self._session.link() as link:
+                with await self._session.borrow(self._timeout) as link:
                     await link.sleep(retry_wait(None, failures) + min(0.05 * failures, 1.0))
                 failures += 1
                 continue
@@ -92,16 +92,15 @@ class _Watch:
         request = self._request
         request.wait_ms = max(1, math.ceil(hold * 1000))
         hold = request.wait_ms / 1000
-        with self._session.link() as link:
-            routing = link.cluster.routing
-            shard_map = routing.map
+        payload, deadline = request.SerializeToString(), monotonic() + hold + self._timeout
+        with await self._session.borrow(self._timeout) as link:
+            shard_map = link.cluster.routing.map
             shard = (
                 self._random_shard % shard_map.num_shards + 1 if request.is_prefix else shard_map.shard_of(request.key)
             )
-            payload, deadline = request.SerializeToString(), monotonic() + hold + self._timeout
             link.cluster.budget.deposit()
             read = ReadAtAnyNode(
-                link, routing.route(shard), Method.WATCH, payload, kv_pb2.WatchResponse, deadline, hold
+                link, link.cluster.current_route(shard), Method.WATCH, payload, kv_pb2.WatchResponse, deadline, hold
             )
             response = await read.run()
         self._is_existing_complete = response.existing_complete

@@ -83,13 +83,14 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         return self._is_in_doubt or any(attempt.answer.has_left for attempt in self._under_way)
 
     def _step(self, now: float) -> Wait | None:
-        if not self._route.has_view and now < self._view_end:
+        if not self._route.has_view and not self._route.is_routed and now < self._view_end:
             return Wait(self._view_end, looks_for_view=True)
         node, incarnation = self._target()
         asked = [each for each in self._direct if each.node == node and each.incarnation in (0, incarnation)]
         if not asked:
             self._ask(node, incarnation)
-            is_unreachable = not self._direct[-1].answer.has_left and not self._cluster.health.well([node])
+            is_suspect = self._cluster.fallback.is_unreachable(node) or not self._cluster.health.well([node])
+            is_unreachable = is_suspect and not self._direct[-1].answer.has_left
             self._detour_at = now if is_unreachable else math.inf
             return Wait(self._detour_at)
         last = asked[-1]
@@ -112,8 +113,8 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         """The primary and its incarnation. If no node tells a view, each in turn: any takes a write to the primary."""
         if self._route.has_view:
             return self._route.members[0], self._route.primary_incarnation
-        nodes = [*self._route.members, *self._cluster.others(self._route)]
-        return nodes[sum(not each.is_under_way for each in self._direct) % len(nodes)], 0
+        nodes = [*self._route.members, *([] if self._route.is_routed else self._cluster.others(self._route))]
+        return nodes[sum(not each.is_under_way and each.node in nodes for each in self._direct) % len(nodes)], 0
 
     def _ask(self, node: str, incarnation: int) -> None:
         self._note(self._send(node, self._method, self._payload(self._route.view), self._patience), incarnation)
@@ -127,6 +128,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         self._detour_at = now + self._patience
         busy = {attempt.node for attempt in self._under_way}
         members = self._cluster.health.order(node for node in self._route.members[1:] if node not in busy)
+        members.sort(key=self._cluster.fallback.is_unreachable)
         if members and (is_free or self.budget.withdraw()):
             self._send(members[0], self._method, self._payload(NO_VIEW), self._patience)
 
