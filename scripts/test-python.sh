@@ -10,6 +10,7 @@ source "$(dirname "$0")/requirements.sh"
 help_if_asked "$@"
 cd "$(dirname "$0")/.."
 provide_python
+install_missing protoc:protobuf-compiler
 # The tests with servers exchange values with the C client, and call the example's web application.
 [ -z "${SHARDKV_BINARY:-}" ] || install_missing make:make cc:gcc curl:curl pgrep:procps
 

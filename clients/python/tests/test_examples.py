@@ -1,4 +1,4 @@
-"""The programs of examples/ and their page, at three servers of which one is killed."""
+"""The programs of examples/ and their page, at three secure servers of which one is killed."""
 
 from __future__ import annotations
 
@@ -9,13 +9,14 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from fakes import patient
 from harness import Cluster, reserved_port
-from servers import BINARY
+from servers import BINARY, small_cluster
 
 from shardkv import Client, Do, If, ShardKVError
 
@@ -32,10 +33,10 @@ def blocks(language: str, text: str) -> list[str]:
 class Terminal:
     """A shell, whose programs in the background print into the same file."""
 
-    def __init__(self, folder: Path, url: str) -> None:
+    def __init__(self, folder: Path, variables: dict[str, str]) -> None:
         self._path, self._seen = folder / "terminal", 0
         programs = f"{Path(sys.executable).parent}:{Path(str(BINARY)).absolute().parent}"
-        environment = os.environ | {"SHARDKV_URL": url, "PATH": f"{programs}:{os.environ['PATH']}"}
+        environment = os.environ | variables | {"PATH": f"{programs}:{os.environ['PATH']}"}
         with self._path.open("ab") as output:
             self._shell = subprocess.Popen(
                 ["bash"], stdin=subprocess.PIPE, stdout=output, cwd=ROOT, env=environment, start_new_session=True
@@ -61,33 +62,38 @@ class Terminal:
         self._shell.communicate()
 
 
-def play(session: str, real: Cluster, folder: Path) -> None:
-    """The node that is first in the URL dies in the middle."""
-    terminal = Terminal(folder, real.url)
+def play(session: str, variables: dict[str, str], folder: Path, halfway: Callable[[], None] = lambda: None) -> None:
+    terminal = Terminal(folder, variables)
     with reserved_port() as web:
         session = session.replace("/tmp/", f"{folder}/").replace("8000", str(web.getsockname()[1]))
         steps = [step.splitlines() for step in f"\n{session}".split("\n$ ")[1:]]
         try:
             for number, (command, *expected) in enumerate(steps):
                 if number == len(steps) // 2:
-                    real.kill("n1")
+                    halfway()
                 terminal.run(command, expected)
         finally:
             terminal.close()
 
 
+def play_through_a_failover(session: str, folder: Path) -> None:
+    """The node that is first in the URL dies in the middle."""
+    with small_cluster(folder, secure=True) as cluster:
+        play(session, cluster.environment | {"SHARDKV_URL": cluster.url}, folder, lambda: cluster.kill("n1"))
+
+
 @pytest.mark.parametrize("title", SECTIONS)
-def test_the_commands_print_what_the_page_says(title: str, real: Cluster, tmp_path: Path) -> None:
+def test_the_commands_print_what_the_page_says(title: str, tmp_path: Path) -> None:
     (session,) = blocks("console", SECTIONS[title])
-    play(session, real, tmp_path)
+    play_through_a_failover(session, tmp_path)
 
 
 @pytest.mark.parametrize("title", [title for title, section in SECTIONS.items() if "swift run" in section])
-def test_the_swift_program_prints_the_same(title: str, real: Cluster, tmp_path: Path) -> None:
+def test_the_swift_program_prints_the_same(title: str, tmp_path: Path) -> None:
     (session,), (name,) = blocks("console", SECTIONS[title]), re.findall(r"`swift run (\S+)`", SECTIONS[title])
-    if not Path(str(BINARY)).with_name(name).exists():
+    if not BINARY or not Path(BINARY).with_name(name).exists():
         pytest.skip(f"{name} is not built beside SHARDKV_BINARY")
-    play(re.sub(r"python3 examples/\w+\.py", name, session), real, tmp_path)
+    play_through_a_failover(re.sub(r"python3 examples/\w+\.py", name, session), tmp_path)
 
 
 def test_the_code_of_the_page_is_that_of_the_programs() -> None:

@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 from harness import reserved_port
 from servers import BINARY
-from test_examples import ROOT, blocks
+from test_examples import PAGE, ROOT, blocks, play
 
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 MAP = "shardmaps/test-5-node.json"
 
 
 @pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the server's program")
-def test_the_first_session_and_the_python_program(tmp_path: Path) -> None:
+def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -> None:
     with ExitStack() as stack:
         ports = [stack.enter_context(reserved_port()).getsockname()[1] for _ in range(5)]
 
@@ -50,6 +50,8 @@ def test_the_first_session_and_the_python_program(tmp_path: Path) -> None:
         expected = "".join(line for line in session.splitlines() if not line.startswith("$ "))
         (tmp_path / "session").write_text(script)
         assert re.fullmatch(re.escape(expected).replace("…", ".*"), printed("bash", "-e", "session").replace("\n", ""))
+        assert f"export SHARDKV_SHARDMAP={MAP}" in PAGE
+        play("".join(blocks("console", PAGE)), {"SHARDKV_SHARDMAP": str(tmp_path / here(MAP))}, tmp_path)
         (restart,) = re.findall(r"`(shardkv server --shardmap [^`]*)`", here(README))
         environment["PATH"] = f"{tmp_path}/.build/release:{environment['PATH']}"
         node = stack.enter_context(subprocess.Popen(restart.split(), cwd=tmp_path, env=environment))
