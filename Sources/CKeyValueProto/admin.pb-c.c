@@ -1465,7 +1465,7 @@ const ProtobufCMessageDescriptor kv__connection_usage__descriptor =
   (ProtobufCMessageInit) kv__connection_usage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[14] =
+static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[15] =
 {
   {
     "shard",
@@ -1635,6 +1635,18 @@ static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[14] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "ids_refused_ms",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ShardStatus, ids_refused_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__shard_status__field_indices_by_name[] = {
   8,   /* field[8] = awaited */
@@ -1644,6 +1656,7 @@ static const unsigned kv__shard_status__field_indices_by_name[] = {
   11,   /* field[11] = copy_elapsed_ms */
   12,   /* field[12] = digest */
   9,   /* field[9] = epoch */
+  14,   /* field[14] = ids_refused_ms */
   13,   /* field[13] = joining */
   2,   /* field[2] = keys */
   10,   /* field[10] = members */
@@ -1657,7 +1670,7 @@ static const ProtobufCIntRange kv__shard_status__number_ranges[3 + 1] =
   { 1, 0 },
   { 14, 11 },
   { 17, 13 },
-  { 0, 14 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor kv__shard_status__descriptor =
 {
@@ -1667,7 +1680,7 @@ const ProtobufCMessageDescriptor kv__shard_status__descriptor =
   "Kv__ShardStatus",
   "kv",
   sizeof(Kv__ShardStatus),
-  14,
+  15,
   kv__shard_status__field_descriptors,
   kv__shard_status__field_indices_by_name,
   3,  kv__shard_status__number_ranges,

@@ -27,3 +27,25 @@ public struct CallID: Sendable, Hashable, BitwiseCopyable {
     /// Whether it is no id.
     @inlinable public var isNone: Bool { client == 0 }
 }
+
+extension CallID {
+    /// The call that a `request_id` of kv.proto names: a client of its own, with this one call.
+    /// - Parameter text: NUL-terminated. Nil unless it has 32 hexadecimal digits, bare or grouped as in a UUID.
+    package init?(requestID text: UnsafePointer<CChar>) {
+        var (id, digitCount, next) = (UInt128(0), 0, text)
+        while next.pointee != 0, digitCount < 32 {
+            let character = UInt8(truncatingIfNeeded: next.pointee)
+            let (decimal, letter) = (character &- UInt8(ascii: "0"), (character | 0x20) &- UInt8(ascii: "a"))
+            if decimal < 10 || letter < 6 {
+                (id, digitCount) = (id << 4 | UInt128(decimal < 10 ? decimal : letter + 10), digitCount + 1)
+            } else if character != UInt8(ascii: "-") || next - text > 23 {
+                return nil
+            }
+            next += 1
+        }
+        guard digitCount == 32, next.pointee == 0 else { return nil }
+        let (high, low) = (UInt64(id >> 64), UInt64(truncatingIfNeeded: id))
+        // Some generators count in one half of the id, so the client depends on both.
+        self.init(client: max(1, low ^ high &* 0x9E37_79B9_7F4A_7C15), number: high, firstOpen: 0, began: high >> 16)
+    }
+}

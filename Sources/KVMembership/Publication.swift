@@ -30,6 +30,8 @@ package struct Publication: Sendable, Hashable {
     package var streamStart: UInt64 = 0
     /// The shard had an earlier stream, whose calls are forgotten.
     package var isAfterLoss = false
+    /// The copy with which the stream began may lack writes of the earlier stream.
+    package var isAfterGap = true
     /// This node is the view's primary, ready or not.
     package var isFirstMember = false
     /// The node has no replica, but is about to get one, or had one before it restarted. So it must not tell clients
@@ -68,6 +70,7 @@ package struct Publication: Sendable, Hashable {
         )
         (view, viewEntry, joined) = (shardView.number, replica.viewEntry, replica.joined)
         (streamStart, isAfterLoss) = (shardView.streamStart, shardView.hasEarlierStream)
+        isAfterGap = shardView.gaps.contains { $0.view >= shardView.streamStart }
         isFirstMember = replica.isFirstMember
         tooFewMembers = shardView.tooFewMembersText.map { "shard \(replica.shard): \($0)" }
         durableWrites = replica.primary.map { $0.raise != .none } == true ? .all : shardView.durableWrites

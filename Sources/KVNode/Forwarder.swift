@@ -112,7 +112,7 @@ final class Forwarder: Sendable {
     /// - Parameter repeated: the id under which this node has executed the write as its primary; nil = it has not.
     func write<Request: MutationRequest>(_ request: Request, repeating repeated: CallID? = nil, for caller: Caller) {
         budget.forwarded.add(caller.bytes + Self.requestBytes, ordering: .relaxed)
-        var write = ForwardedWrite(request: request, isNamedHere: request.call.isNone, isInDoubt: repeated != nil)
+        var write = ForwardedWrite(request: request, isNamedHere: request.callerID.isNone, isInDoubt: repeated != nil)
         write.request.view = View.Number.unknown
         if write.isNamedHere { write.request.call = repeated ?? beginCall(of: caller.shard) }
         if Request.method == .lock, let lock = request as? LockRequest {
@@ -166,7 +166,8 @@ final class Forwarder: Sendable {
     /// A refusal speaks only of the attempt that it answers (S5).
     private func fail<Request>(_ write: ForwardedWrite<Request>, _ caller: Caller, _ error: RPCError) {
         endCall(write.request.call, of: caller.shard)
-        guard write.isInDoubt else { return end(caller, error) }
+        // A remembered id shows that no attempt has run, and UNKNOWN already says that one may have.
+        guard write.isInDoubt, error.reason != .idReused, error.code != .unknown else { return end(caller, error) }
         let mayRepeat = !write.isNamedHere && error.code == .unavailable
         end(caller, .inDoubt(error.message, mayRepeat: mayRepeat, view: directory.view(of: caller.shard)))
     }

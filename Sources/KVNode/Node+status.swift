@@ -112,6 +112,8 @@ extension Node {
     /// Without the digest and what `measure` adds; nil = this node has nothing to do with the shard.
     func status(of shard: Int, now: MonotonicTime) -> ShardStatus? {
         guard var status = membership({ $0.status(of: shard) }) else { return nil }
+        let floor = WallTime(milliseconds: withStream(shard) { $0.calls.floor })
+        status.idsRefusedMilliseconds = floor.milliseconds(since: environment.wall)
         if let copy = copies.progress(of: shard) {
             status.copiedKeys = UInt64(copy.keys)
             status.copiedBytes = UInt64(copy.bytes)

@@ -9,7 +9,14 @@ package protocol MutationRequest: RequestMessage where Response == MutationRespo
     var view: UInt64 { get set }
     /// The same in every attempt, so that the write takes effect once.
     var call: CallID { get set }
+    /// What an application sends in the place of `call`.
+    var requestID: String { get }
     var durability: DurabilityLevel { get set }
+}
+
+extension MutationRequest {
+    /// The id that its caller has given it, in either form; `none` if it has no valid one.
+    package var callerID: CallID { requestID.isEmpty ? call : CallID(requestID: requestID) ?? .none }
 }
 
 extension SetRequest: MutationRequest {}

@@ -308,10 +308,14 @@ struct  Kv__ShardStatus
   uint64_t digest;
   size_t n_joining;
   Kv__Member **joining;
+  /*
+   * After a crash of all replicas: for how much longer the shard refuses new request ids, by this node's clock.
+   */
+  uint64_t ids_refused_ms;
 };
 #define KV__SHARD_STATUS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__shard_status__descriptor) \
-    , 0, KV__SHARD_STATE__ABSENT, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL, 0, 0, 0,NULL }
+    , 0, KV__SHARD_STATE__ABSENT, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL, 0, 0, 0,NULL, 0 }
 
 
 /*

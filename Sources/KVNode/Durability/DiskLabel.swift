@@ -30,11 +30,14 @@ extension DiskLabel {
 struct CleanStop: Sendable {
     /// The earliest incarnation since which each process of the node has stopped in this way.
     let intactSince: UInt64
+    /// `CopyMark.callCeiling` of each shard, in order.
+    var callCeilings: [UInt64?] = []
     /// S13, with the times by the wall clock.
     var sets: [KeptSet] = []
 
     var bytes: [UInt8] {
-        sets.reduce(into: NodeNote.bytes([intactSince])) { bytes, set in
+        let numbers = [intactSince, UInt64(callCeilings.count)] + callCeilings.map { $0 ?? .max }
+        return sets.reduce(into: NodeNote.bytes(numbers)) { bytes, set in
             let request = set.request.encoded()
             bytes += NodeNote.bytes([set.takenAt.milliseconds, UInt64(request.count)]) + request
         }
@@ -49,8 +52,9 @@ extension CleanStop {
             defer { rest = rest.dropFirst(8 * count) }
             return NodeNote.numbers(Array(rest.prefix(8 * count)))
         }
-        guard let intactSince = take(numbers: 1).first else { return nil }
-        self.init(intactSince: intactSince)
+        let head = take(numbers: 2)
+        guard head.count == 2, head[1] <= rest.count / 8 else { return nil }
+        self.init(intactSince: head[0], callCeilings: take(numbers: Int(head[1])).map { $0 == .max ? nil : $0 })
         while !rest.isEmpty {
             let header = take(numbers: 2)
             guard header.count == 2, header[1] <= rest.count,
@@ -80,8 +84,13 @@ extension Node {
         guard let log else { return }
         let stop = replication.withLock { coordinator in
             let sets = (1...shardCount).flatMap { shard in kept[shard]?.mark.sets ?? withStream(shard) { $0.keptSets } }
+            let ceilings = (1...shardCount).map { kept[$0]?.mark.callCeiling ?? withStream($0) { $0.callCeiling } }
             return coordinator.intactSince.map { since in
-                CleanStop(intactSince: since, sets: sets.map { $0.taken(at: log.byWallClock($0.takenAt)) })
+                CleanStop(
+                    intactSince: since,
+                    callCeilings: ceilings,
+                    sets: sets.map { $0.taken(at: log.byWallClock($0.takenAt)) }
+                )
             }
         }
         if let stop { log.records.setNote(NodeNote.cleanStop, to: stop.bytes) }

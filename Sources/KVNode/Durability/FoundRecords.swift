@@ -112,6 +112,7 @@ package struct FoundRecords: Sendable {
         for set in stop?.sets ?? [] {
             copies[set.request.key.withUnsafeBytes(routing.shard(of:))]?.mark.sets.append(set)
         }
+        for (shard, ceiling) in zip(1..., stop?.callCeilings ?? []) { copies[shard]?.mark.callCeiling = ceiling }
         self.copies = copies
         incarnation = DiskLabel(recovery.notes[NodeNote.label])?.incarnation ?? 0
         intactSince = stop?.intactSince

@@ -35,7 +35,7 @@ final class LockWaiter: Waiter {
         repeatAt = isForwarded ? latestEnd : .max
         place = LockQueues.Place(
             ticket: lock.ticket != 0 ? lock.ticket : handler.node.nextTicket(),
-            call: lock.call,
+            call: lock.callerID,
             waitEnd: isForwarded ? waitEnd : min(waitEnd, latestEnd),
             mailbox: room.mailbox,
             waiter: 0
@@ -74,9 +74,9 @@ final class LockWaiter: Waiter {
     private func obstacle(isFirst: Bool, now: MonotonicTime) -> MonotonicTime? {
         handler.withStream(shard) { stream in
             guard stream.role.isPrimary, let store = stream.store,
-                lock.call.isNone || stream.calls.find(lock.call).isNew
+                place.call.isNone || stream.calls.find(place.call).isNew
             else { return nil }
-            if !lock.call.isNone {
+            if !place.call.isNone {
                 stream.housekeeping.lockWaitsUntil = max(stream.housekeeping.lockWaitsUntil, place.waitEnd)
             }
             let holder = store.withRecord(lock.key) { record in

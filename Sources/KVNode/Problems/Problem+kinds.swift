@@ -72,6 +72,17 @@ extension Problem {
         )
     }
 
+    package static func requestIDsRefused(_ shards: [Int], seconds: UInt64) -> Problem {
+        Problem(
+            .clockDiffers,
+            .warning,
+            about: .shards,
+            shards: shards,
+            "writes with a request_id are refused for \(seconds) s more, because a server's clock has gone back",
+            remedy: "correct the servers' clocks"
+        )
+    }
+
     static func disksMissing(of nodes: [String], shards: [Int]) -> Problem {
         Problem(
             .disksMissing,

@@ -19,6 +19,8 @@ struct CopyMark: Sendable {
     var hasDiskDeadlines = false
     /// What the replica witnessed when it was last a member.
     var sets: [KeptSet] = []
+    /// S5: no call that has taken effect in the copy began after this wall time, in milliseconds. Nil = unknown.
+    var callCeiling: UInt64?
 }
 
 /// S13: a replicated Set that may be done, though its entry never reached this copy.
@@ -80,10 +82,13 @@ extension ShardStream {
         return keeps(.keptWitness) ? witnessed.sets.map { KeptSet(request: $0.request, takenAt: $0.takenAt) } : []
     }
 
+    /// See `CopyMark.callCeiling`. Only a member's call table is complete, and only once the stream has opened.
+    var callCeiling: UInt64? { role.isMember && !opening.isNone ? max(calls.floor, calls.newestBegan) : nil }
+
     /// The mark that this replica's records have if it ends now.
     var markAtEnd: CopyMark {
         var next = role.isMember ? CopyMark(version: commit, isExact: true) : mark ?? CopyMark(version: .none)
-        next.sets = keptSets
+        (next.sets, next.callCeiling) = (keptSets, callCeiling)
         guard let (entries, _) = entries(from: tail.start, maxBytes: .max) else { return next }
         StreamEntry.forEach(in: entries) { entry in
             entry.forEachRecord { record, _ in next.suspects[Array(record.key)] = entry.header.version }

@@ -57,7 +57,10 @@ extension NodeHandler {
     private func command(_ mutation: Mutation?, within limits: Limits) -> Command {
         guard let mutation else { return .refused(.malformed) }
         let rules = RequestRules(limits: limits, storedKeyBytes: settings.storedLimits.maxKeyBytes, routing: routing)
-        do throws(Refusal) { try mutation.check(rules) } catch { return .refused(error) }
+        do throws(Refusal) {
+            try mutation.options.checkID()
+            try mutation.check(rules)
+        } catch { return .refused(error) }
         return locate(mutation.key) { .write(mutation, $0) }
     }
 

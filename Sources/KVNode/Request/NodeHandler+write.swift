@@ -10,10 +10,12 @@ extension NodeHandler {
         let options = mutation.options
         var write = Write(
             call: options.call,
+            hasRequestID: options.hasRequestID,
             isDurable: settings.isDurable(options.durability),
             isWitnessed: exchange.request.pointee.method == .passOn,
-            isNamedHere: options.call.isNone
+            isNamedHere: !options.hasID
         )
+        if options.hasID, !write.isWitnessed { write.digest = RequestDigest(mutation, call: write.call) }
         var need: HeldAnswers.Need = write.isDurable ? .disks : .members
         let (context, start) = (context(exchange.now), exchange.output.count)
         // The generation of the replica that has to hold the answer; nil = it leaves at once.
@@ -69,8 +71,8 @@ extension NodeHandler {
     @inline(never)
     func replicate(_ set: UnsafePointer<Kv__SetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
         let (options, hash) = (Mutation.set(set).options, target.place.hash)
-        guard !options.call.isNone else { return .invalid(.notReplicable) }
-        let (write, context) = (Write(call: options.call), context(exchange.now))
+        let write = Write(call: options.call, digest: RequestDigest(.set(set), call: options.call))
+        let context = context(exchange.now)
         let (level, isDurable) = (options.durability, settings.isDurable(options.durability))
         let isTaken = withStream(target.shard) { stream in
             guard !isDurable, !stream.raises(level), diskRefusal(level, isDurable: false, in: stream) == nil,

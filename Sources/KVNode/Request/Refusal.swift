@@ -10,6 +10,10 @@ enum Refusal: Error {
     /// A request that no state of the cluster makes right.
     enum Mistake: String {
         case notReplicable = "a replicated Set needs a call id, and has no condition and no options: use Set"
+        case malformedRequestID =
+            "request_id must be a UUIDv7, or 32 hexadecimal digits that begin with the time in milliseconds as 12 digits"
+        case callWithoutClient = "the field call has no client: leave it out, and set request_id to a new UUIDv7"
+        case twoIDs = "the write has both request_id and call: leave out call"
         case emptyCondition = "the condition says nothing: set absent, present, a version above 0, or a value"
         case lockWithoutOwnerOrEnd = "a lock needs an owner that is not empty, and a time to live above 0"
         case touchWithoutTimeToLive = "a Touch needs either ttl_ms above 0, or persist for a key that never expires"
@@ -17,7 +21,7 @@ enum Refusal: Error {
         case emptyTransaction = "the transaction has no check and no operation"
         case longTransaction = "too many checks or operations (limit 128 for each list): split the transaction"
         case emptyOperation = "an operation of the transaction has no request"
-        case operationWithCall = "an operation has a call id or a durability: give them to the transaction"
+        case operationWithCall = "an operation has an id or a durability: give them to the transaction"
     }
 
     case malformed
@@ -36,6 +40,10 @@ enum Refusal: Error {
     case overflow(counter: Int64)
     /// The call table cannot tell whether the call has taken effect, or its time is ahead (S5).
     case tooOld(floor: UInt64)
+    /// The two cases of `tooOld` for a `request_id`, with the id's time in milliseconds since 1970.
+    case forgotten(idTime: UInt64)
+    case clockAhead(idTime: UInt64)
+    case idReused
     /// The shard's number, which need not be one of the map's.
     case notHosted(shard: Int)
     case notReady(shard: Int)
@@ -85,6 +93,14 @@ enum Refusal: Error {
         case .overflow(let counter):
             RPCError(.outOfRange, "the counter is \(counter), and the sum would not fit into a signed 64-bit integer")
         case .tooOld(let floor): Self.tooOld(floor: floor, node)
+        case .forgotten(let time): Self.forgotten(idTime: time, node)
+        case .clockAhead(let time): Self.clockAhead(idTime: time, node)
+        case .idReused:
+            RPCError(
+                .invalidArgument,
+                "a different request has used this id, so nothing was written: make a new id for each write",
+                reason: .idReused
+            )
         case .notHosted(let shard) where node.isShard(shard) && node.directory.isWaiting(for: shard):
             node.directory.notReady(shard)
         case .notHosted(let shard):
@@ -145,6 +161,34 @@ enum Refusal: Error {
         )
         error.callFloorMilliseconds = floor
         return error
+    }
+
+    private static func forgotten(idTime: UInt64, _ node: Node) -> RPCError {
+        let time = node.environment.wall.milliseconds
+        let age = time - min(time, idTime)
+        let cause =
+            age < CallTimes.ahead
+            ? "the shard has just restarted, or has dropped the result, so it cannot tell whether this request_id has run"
+            : "the request_id is \(age / 1000) s old by the clock of \(node.name), and the shard may have forgotten it"
+        let clock = age < CallTimes.ahead ? "" : ", and the caller's clock is behind or the id is no UUIDv7"
+        return RPCError(
+            .unknown,
+            "outcome unknown: \(cause). After a retry, read the key. If this was the first attempt, nothing was "
+                + "written\(clock)",
+            reason: .tooOld,
+            serverTimeMilliseconds: time
+        )
+    }
+
+    private static func clockAhead(idTime: UInt64, _ node: Node) -> RPCError {
+        let time = node.environment.wall.milliseconds
+        return RPCError(
+            .failedPrecondition,
+            "the time in request_id is \((idTime - min(idTime, time)) / 1000) s ahead of the clock of \(node.name), so "
+                + "nothing was written: correct the caller's clock, and use a UUIDv7, not a random UUID",
+            reason: .wrongClock,
+            serverTimeMilliseconds: time
+        )
     }
 
     /// This node is not the shard's primary, or not yet.

@@ -14,6 +14,8 @@ struct CallTable: ~Copyable {
         /// With the version of its entry. The response holds until the table changes.
         case known(Version, KeptResponse)
         case tooOld
+        /// The table has the id, from a different request.
+        case reused
 
         var isNew: Bool { if case .new = self { true } else { false } }
     }
@@ -21,6 +23,7 @@ struct CallTable: ~Copyable {
     private struct Outcome {
         var number: UInt64
         var began: UInt64
+        var digest: RequestDigest
         var version: Version
         var response: KeptResponse
     }
@@ -55,6 +58,7 @@ struct CallTable: ~Copyable {
     /// if `version` is none.
     private struct Line: BitwiseCopyable {
         var call: CallID
+        var digest = RequestDigest.unknown
         var version = Version.none
         var referenceBytes: UInt32 = 0
         /// `UInt32.max` = the response is forgotten.
@@ -94,13 +98,14 @@ struct CallTable: ~Copyable {
     var bytes: Int { tableBytes + responseBytes + shared.bytes }
 
     @inline(__always)
-    func find(_ call: CallID) -> Finding {
+    func find(_ call: CallID, digest: RequestDigest = .unknown) -> Finding {
         if let client = slot(of: call.client), client.pointee.id != 0 {
             if call.number < client.pointee.firstOpen { return .tooOld }
             let index = client.pointee.index(of: call.number)
             if index < client.pointee.end, case let outcome = client.pointee.outcomes.unsafelyUnwrapped + index,
                 outcome.pointee.number == call.number
             {
+                guard outcome.pointee.digest.matches(digest) else { return .reused }
                 return outcome.pointee.response.isForgotten
                     ? .tooOld : .known(outcome.pointee.version, outcome.pointee.response)
             }
@@ -121,13 +126,13 @@ struct CallTable: ~Copyable {
         linux_prefetch(outcomes + client.pointee.end)
     }
 
-    /// What the client's open calls would take with this one; 0 = the table can note it without more memory. For a
-    /// call that is too far out of order it is more than any budget admits.
-    func bytes(with call: CallID) -> Int {
+    /// What the client's open calls would take with this one; 0 = the table can note it without more memory. Nil =
+    /// the call is too far out of order.
+    func bytes(with call: CallID) -> Int? {
         guard let client = slot(of: call.client), client.pointee.id != 0 else { return MemoryLayout<Outcome>.stride }
         let open = client.pointee.end - client.pointee.index(of: call.firstOpen)
         if moveCount > Self.maxMoves, client.pointee.end - client.pointee.index(of: call.number) > 1024 {
-            return 1 << 40
+            return nil
         }
         return open < max(1, client.pointee.capacity / 2) ? 0 : (open + 1) * MemoryLayout<Outcome>.stride
     }
@@ -139,6 +144,7 @@ struct CallTable: ~Copyable {
     ///   - mayAllocate: there is memory for a large response.
     mutating func note(
         _ call: CallID,
+        digest: RequestDigest = .unknown,
         version: Version,
         _ result: CallResult?,
         in store: ShardStore? = nil,
@@ -155,7 +161,13 @@ struct CallTable: ~Copyable {
                 moveCount += end - index
             }
             (outcomes + index).initialize(
-                to: Outcome(number: call.number, began: call.began, version: version, response: .forgotten)
+                to: Outcome(
+                    number: call.number,
+                    began: call.began,
+                    digest: digest,
+                    version: version,
+                    response: .forgotten
+                )
             )
             client.pointee.end += 1
         }
@@ -253,7 +265,7 @@ struct CallTable: ~Copyable {
                     outcome.number, outcome.began, outcome.response.laneIfLarge ?? 0
                 )
                 guard isInPart(call) else { continue }
-                var line = Line(call: call, version: outcome.version, responseBytes: .max)
+                var line = Line(call: call, digest: outcome.digest, version: outcome.version, responseBytes: .max)
                 let result = outcome.response.portable(in: store)
                 if let result {
                     (line.referenceBytes, line.responseBytes) = (
@@ -289,7 +301,14 @@ struct CallTable: ~Copyable {
             if line.version.isNone {
                 _ = close(line.call.client, below: line.call.firstOpen, began: line.call.began)
             } else {
-                note(line.call, version: line.version, isForgotten ? nil : result, in: store, mayAllocate: mayAllocate)
+                note(
+                    line.call,
+                    digest: line.digest,
+                    version: line.version,
+                    isForgotten ? nil : result,
+                    in: store,
+                    mayAllocate: mayAllocate
+                )
             }
         }
         return true

@@ -7,6 +7,9 @@ import KVWire
 /// How a call is to be executed, whatever it does.
 struct Write {
     var call: CallID
+    var digest = RequestDigest.unknown
+    /// Its id is a `request_id`. Such a caller cannot adjust the id's time to the shard's clock.
+    var hasRequestID = false
     var isDurable = false
     /// S12: a witness has taken it, so it may be done already, and no limit refuses it.
     var isWitnessed = false
@@ -114,6 +117,7 @@ extension ShardStream {
         guard hasEntry else { return }
 
         var header = header
+        header.digest = write.digest
         if !isSingle, keeps(.severalKeysRead) || totals.recordCount > 0 { header.flags.insert(.severalKeys) }
         let start = tail.append(count: totals.entryBytes)
         draft.write(header, response, renews: renews, to: start)
@@ -133,9 +137,9 @@ extension ShardStream {
     /// What a write gets instead of being executed: its earlier result, or a refusal.
     @inline(__always)
     private func admit(_ write: Write, _ context: StreamContext, _ reply: Reply?) -> Execution? {
-        switch keeps(.callTable) ? calls.find(write.call) : .new {
+        switch keeps(.callTable) ? calls.find(write.call, digest: write.digest) : .new {
         case .known(let version, let kept):
-            guard let response = kept.whole(in: store) else { return .refused(.tooOld(floor: calls.floor)) }
+            guard let response = kept.whole(in: store) else { return .refused(tooOld(write)) }
             // The answer may have to wait, and each copy of the call then holds one.
             let isHeld = write.isDurable || version > acknowledged
             if isHeld, response.count > 1024, !settings.budget.admits(shardBytes: write.heldBytes + response.count) {
@@ -143,7 +147,8 @@ extension ShardStream {
             }
             response.withUnsafeBytes { reply?.send(encoded: $0) }
             return .done(version, isRepeated: true)
-        case .tooOld: return .refused(.tooOld(floor: calls.floor))
+        case .tooOld: return .refused(tooOld(write))
+        case .reused: return .refused(.idReused)
         case .new: break
         }
         guard !write.isWitnessed, let refusal = refusal(of: write, context) ?? write.diskRefusal else { return nil }
@@ -155,11 +160,19 @@ extension ShardStream {
     func refusal(of write: Write, _ context: StreamContext) -> Refusal? {
         let wall = settings.wall(at: context.now)
         if write.call.began > wall.milliseconds &+ CallTimes.ahead, write.call.began - 1 > calls.floor {
-            return .tooOld(floor: calls.floor)
+            return write.hasRequestID ? .clockAhead(idTime: write.call.began) : tooOld(write)
         }
+        // An idle shard's floor stays low. A clock that is far behind must not work there, and fail under load.
+        if write.hasRequestID, write.call.began &+ CallTimes.retention < wall.milliseconds { return tooOld(write) }
         if !hasEnoughMembers { return .notReady(shard: shard) }
-        let hasRoomForCall = write.isNamedHere || settings.budget.admitsCall(clientBytes: calls.bytes(with: write.call))
+        let hasRoomForCall =
+            write.isNamedHere
+            || calls.bytes(with: write.call).map { [settings] in settings.budget.admitsCall(clientBytes: $0) } == true
         return hasRoom && hasRoomForCall ? nil : .overloaded
+    }
+
+    private func tooOld(_ write: Write) -> Refusal {
+        write.hasRequestID ? .forgotten(idTime: write.call.began) : .tooOld(floor: calls.floor)
     }
 
     /// Why there is no memory for what a call would write. The table itself judges a single record.
@@ -202,8 +215,10 @@ extension ShardStream {
         let hasLostCalls = publication.isAfterLoss && last.count == 0 && keeps(.lossFloor)
         showCopy(stream: publication.streamStart, now: context.now)
         replayWitnessed(context)
-        let floor = hasLostCalls ? settings.wall(at: context.now) + CallTimes.afterLoss : .zero
-        append(flags: .opening, floor: floor.milliseconds, context)
+        var floor = hasLostCalls ? (settings.wall(at: context.now) + CallTimes.afterLoss).milliseconds : 0
+        // A copy that has all of the earlier stream may know exactly when the last of those calls began.
+        if let ceiling = inheritedCallCeiling, !publication.isAfterGap { floor = min(floor, ceiling) }
+        append(flags: .opening, floor: floor, context)
         announceCommit(of: last)
     }
 

@@ -52,9 +52,9 @@ extension ShardStream {
             refusal(of: write, context) == nil,
             !role.isFull || store?.liveRecord(key, hash: hash)?.value.count ?? -1 >= value.count
         else { return false }
-        switch calls.find(write.call) {
+        switch calls.find(write.call, digest: write.digest) {
         case .known: return true
-        case .tooOld: return false
+        case .tooOld, .reused: return false
         case .new: break
         }
         if keeps(.witnessConflict), witnessed.set(of: key, hash: hash) != nil { return false }

@@ -124,6 +124,8 @@ struct ShardStream: ~Copyable {
     var snapshots: [ShardSnapshot] = []
     /// The mark of the kept copy with which the replica began; nil = it began empty.
     var mark: CopyMark?
+    /// `CopyMark.callCeiling` of the copy with which this replica has begun a stream.
+    private(set) var inheritedCallCeiling: UInt64?
     /// A joining replica has copied all records and calls.
     var hasAllPages = false
     /// The position of the copy with which the replica began.
@@ -245,6 +247,7 @@ struct ShardStream: ~Copyable {
     /// The shard has no earlier stream, or has lost it: this member begins one.
     private mutating func begin(in view: UInt64) {
         calls = CallTable(seed: settings.seed)
+        inheritedCallCeiling = phase == .unchanged && !startPosition.isMixed ? mark?.callCeiling : nil
         witnessed = WitnessedSets()
         snapshots = []
         opening = .none
@@ -325,7 +328,8 @@ struct ShardStream: ~Copyable {
         // The result comes first, because it may refer to values that the records replace.
         if !header.call.isNone {
             settings.lanes.note(header.call)
-            calls.note(header.call, version: header.version, entry.result, in: store) { [settings] in
+            calls.note(header.call, digest: header.digest, version: header.version, entry.result, in: store) {
+                [settings] in
                 settings.budget.admitsLargeResult
             }
         }

@@ -13,6 +13,7 @@ struct StreamEntry {
         var previous: Version
         /// The call that made the entry. Without one, `began` is the least floor of the call table from here on.
         var call: CallID
+        var digest = RequestDigest.unknown
         /// The size of `CallResult.response`.
         var resultBytes: UInt32 = 0
         var referenceBytes: UInt32 = 0

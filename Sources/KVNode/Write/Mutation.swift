@@ -28,8 +28,24 @@ enum Mutation {
     /// The fields that all writes have.
     struct Options {
         var view: UInt64 = 0
-        var call = CallID.none
         var durability = DurabilityLevel.ofServer
+        fileprivate var callField: UnsafeMutablePointer<Kv__CallId>?
+        /// Nil = the field is empty.
+        fileprivate var requestID: UnsafePointer<CChar>?
+
+        var hasRequestID: Bool { requestID != nil }
+        var hasID: Bool { callField != nil || requestID != nil }
+
+        /// The id that its caller has given it, in either form.
+        @inline(__always)
+        var call: CallID { if let requestID { CallID(requestID: requestID) ?? .none } else { CallID(callField) } }
+
+        /// An id that is set must count, or a retry would silently run again.
+        @inline(__always)
+        func checkID() throws(Refusal) {
+            if callField != nil, hasRequestID { throw .invalid(.twoIDs) }
+            if hasID, call.isNone { throw .invalid(hasRequestID ? .malformedRequestID : .callWithoutClient) }
+        }
     }
 
     /// The first key that it names, by which it is routed.
@@ -48,22 +64,34 @@ enum Mutation {
 
     @inline(__always)
     var options: Options {
-        func options(_ view: UInt64, _ call: UnsafeMutablePointer<Kv__CallId>?, _ level: Kv__Durability) -> Options {
-            Options(view: view, call: CallID(call), durability: DurabilityLevel(level))
+        @inline(__always)
+        func options(
+            _ view: UInt64,
+            _ call: UnsafeMutablePointer<Kv__CallId>?,
+            _ level: Kv__Durability,
+            _ id: UnsafeMutablePointer<CChar>?
+        ) -> Options {
+            let requestID = id?.pointee == 0 ? nil : UnsafePointer(id)
+            return Options(view: view, durability: DurabilityLevel(level), callField: call, requestID: requestID)
         }
         return switch self {
-        case .set(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability)
-        case .delete(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability)
-        case .increment(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability)
-        case .touch(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability)
-        case .transact(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability)
-        case .lock(let it, _): options(it.pointee.view, it.pointee.call, it.pointee.durability)
+        case .set(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
+        case .delete(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
+        case .increment(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
+        case .touch(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
+        case .transact(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
+        case .lock(let it, _): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
         case .get: Options()
         }
     }
 
     /// How many checks and operations it may run.
     var steps: Int { if case .transact(let request) = self { request.pointee.steps } else { 1 } }
+
+    /// Whether each key that it names passes a test, also those of operations that will not run.
+    func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        if case .transact(let request) = self { request.pointee.allKeys(satisfy: test) } else { test(key) }
+    }
 
     /// Refuses what is wrong whatever the keys hold.
     func check(_ rules: RequestRules) throws(Refusal) {
@@ -151,8 +179,8 @@ extension Kv__Condition {
 }
 
 extension Kv__SetRequest {
-    /// It reads nothing and has an empty result, so a witness can take it (S10).
-    var isReplicable: Bool { condition == nil && with_version | with_old_value | keep_ttl == 0 }
+    /// It has a call id, reads nothing and has an empty result, so a witness can take it (S10).
+    var isReplicable: Bool { condition == nil && with_version | with_old_value | keep_ttl == 0 && call != nil }
 }
 
 // MARK: What each write does

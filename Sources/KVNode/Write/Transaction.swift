@@ -42,10 +42,28 @@ extension Kv__TransactRequest {
             guard let mutation = operation.pointee.mutation else { throw .invalid(.emptyOperation) }
             try mutation.check(rules)
             let options = mutation.options
-            if !options.call.isNone || options.durability != .ofServer { throw .invalid(.operationWithCall) }
+            if options.hasID || options.durability != .ofServer { throw .invalid(.operationWithCall) }
             note(mutation.key)
         }
         if shards.differ { throw .severalShards }
+    }
+
+    func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        allChecks.allSatisfy { test($0!.pointee.key.view) }
+            && [operations(isThen: true), operations(isThen: false)].joined().allSatisfy {
+                $0?.pointee.mutation?.allKeys(satisfy: test) ?? true
+            }
+    }
+
+    func add(to digest: inout RequestDigest) {
+        digest.add(n_checks << 16 | n_then)
+        for case let check? in allChecks {
+            digest.add(check.pointee.key)
+            digest.add(check.pointee.condition)
+        }
+        for case let operation? in [operations(isThen: true), operations(isThen: false)].joined() {
+            if let mutation = operation.pointee.mutation { digest.add(mutation) }
+        }
     }
 
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {

@@ -2573,6 +2573,8 @@ package struct ShardStatus: GeneratedMessage, Hashable {
     /// A hash of the keys and versions of all values.
     package var digest: UInt64
     package var joining: [View.Member]
+    /// After a crash of all replicas: for how much longer the shard refuses new request ids, by this node's clock.
+    package var idsRefusedMilliseconds: UInt64
 
     package init(
         shard: Int = 0,
@@ -2588,7 +2590,8 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         members: [View.Member] = [],
         copyElapsedMilliseconds: UInt64 = 0,
         digest: UInt64 = 0,
-        joining: [View.Member] = []
+        joining: [View.Member] = [],
+        idsRefusedMilliseconds: UInt64 = 0
     ) {
         self.shard = shard
         self.state = state
@@ -2604,6 +2607,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         self.copyElapsedMilliseconds = copyElapsedMilliseconds
         self.digest = digest
         self.joining = joining
+        self.idsRefusedMilliseconds = idsRefusedMilliseconds
     }
 
     package init(_ message: Kv__ShardStatus) {
@@ -2621,10 +2625,11 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         self.copyElapsedMilliseconds = message.copy_elapsed_ms
         self.digest = message.digest
         self.joining = UnsafeBufferPointer(start: message.joining, count: message.n_joining).map { View.Member($0!.pointee) }
+        self.idsRefusedMilliseconds = message.ids_refused_ms
     }
 
     package var maxEncodedBytes: Int {
-        var count = 124
+        var count = 134
         count += self.source.utf8.count
         count += 7 * self.awaited.count
         for element in self.awaited { count += element.utf8.count }
@@ -2664,6 +2669,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         message.digest = self.digest
         message.n_joining = self.joining.count
         message.joining = arena.list(self.joining) { element, arena in element.stored(in: &arena) }
+        message.ids_refused_ms = self.idsRefusedMilliseconds
         return message
     }
 }

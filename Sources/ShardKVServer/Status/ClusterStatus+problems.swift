@@ -28,7 +28,7 @@ extension ClusterStatus {
         }
         problems += statuses.flatMap(\.problems).map { judged(Problem($0).onOneLine, absent: Set(absent)) }
         problems += shardsWithOneCopy + (differing.isEmpty ? [] : [.replicasDiffer(differing)])
-        return problems.merged
+        return (problems + shardsAheadOfTheClock).merged
     }
 
     /// Why `shardkv recover` must not give up a node's copy of a shard; nil = it may.
@@ -98,6 +98,18 @@ extension ClusterStatus {
         return shards.sorted { $0.value[0] < $1.value[0] }.map { members, numbers in
             .shardsOutOfReach(numbers, nodes: members, haveEnded: members.allSatisfy(hasEnded))
         }
+    }
+
+    /// Shards whose primaries refuse all request ids for long.
+    private var shardsAheadOfTheClock: [Problem] {
+        let ahead = statuses.flatMap { status in
+            status.shards.filter {
+                $0.members.first?.node == status.node
+                    && $0.idsRefusedMilliseconds > Self.longestRequestIDWaitMilliseconds
+            }
+        }
+        guard let wait = ahead.map(\.idsRefusedMilliseconds).max() else { return [] }
+        return [.requestIDsRefused(ahead.map(\.shard), seconds: wait / 1000)]
     }
 
     /// Shards for which the map wants several replicas, but the answering nodes know of only one.

@@ -64,7 +64,7 @@ package struct ClusterStatus: Sendable {
     /// answer, a shard that one of its nodes does not serve. Empty = ready.
     package var obstacles: [String] {
         let views = newestViews
-        return faults
+        return faults + requestIDObstacles
             + nodes.compactMap { node in
                 guard let status = node.status else { return nil }
                 // A node with an old view may have been dropped without knowing it.
@@ -78,6 +78,16 @@ package struct ClusterStatus: Sendable {
                 let missing = map.shards(of: node.name).filter { !serving.contains($0) }
                 return missing.isEmpty ? nil : "\(node.name): does not serve yet: \(missing.listedShards)"
             }
+    }
+
+    /// A shard that has lost its call table refuses request ids for 10 s (S5). A wait that is much longer comes from a
+    /// wrong clock, and is a problem instead of an obstacle.
+    static let longestRequestIDWaitMilliseconds: UInt64 = 15_000
+
+    private var requestIDObstacles: [String] {
+        let waits = statuses.flatMap(\.shards).map(\.idsRefusedMilliseconds)
+        guard let wait = waits.filter((1...Self.longestRequestIDWaitMilliseconds).contains).max() else { return [] }
+        return ["after the restart, writes with a request_id are refused for \((wait + 999) / 1000) s more"]
     }
 
     /// The obstacles that waiting does not remove.

@@ -20,6 +20,7 @@ extension CallTable {
         case .new: .new
         case .known(let version, let response): .known(version, response.whole(in: nil)!)
         case .tooOld: .tooOld
+        case .reused: preconditionFailure("a call without a digest matches every request")
         }
     }
 
