@@ -2,13 +2,13 @@ package import KVCore
 package import KVWire
 
 /// A protocol other than ShardKV's own. It only translates: the loop does the accepting, TLS, limits, shedding and
-/// draining, and the handler executes the requests.
+/// draining, and the handler checks the permissions and executes the requests.
 package protocol Port: Sendable {
     /// For a new connection, on the thread of its loop.
     /// - Parameters:
     ///   - connection: its number.
-    ///   - callGuard: nil = every call is allowed.
-    func makeSession(connection: UInt64, callGuard: (any CallGuard)?, configuration: ServerConfiguration)
+    ///   - authenticator: nil = the server wants no tokens.
+    func makeSession(connection: UInt64, authenticator: (any Authenticator)?, configuration: ServerConfiguration)
         -> any PortSession
 }
 
@@ -47,8 +47,6 @@ package protocol PortSession: AnyObject {
     /// The connection closes when its output is sent.
     var isOver: Bool { get }
 
-    /// The client has proved a certificate with these DNS names.
-    func identified(names: [String])
     /// The client speaks no TLS at a port that requires it.
     func noteMissingTLS()
     /// The list of tokens has changed.

@@ -42,7 +42,6 @@ extension ServerLoop {
             if isNew && tls.session.isEstablished {
                 let names = tls.session.peerNames
                 if !names.isEmpty { handler.identified(connection: number, names: names) }
-                connection.pointee.session?.identified(names: names)
             }
             guard sendAnswer(connection) else { return -1 }
             if decrypted > 0 { return decrypted }

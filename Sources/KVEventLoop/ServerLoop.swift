@@ -58,8 +58,6 @@ struct ServerLoop: ~Copyable {
     var acceptor: Acceptor?
     /// The connections on trial in reserved slots, the oldest first. They stay in the loop that accepts.
     var trials: [Connection.Pointer] = []
-    /// Judges the calls of sessions. Nil = all are allowed.
-    private var callGuard: (any CallGuard)?
     /// What the sessions know of the node's health.
     var isServing = true
     private var isDraining = false
@@ -118,7 +116,6 @@ struct ServerLoop: ~Copyable {
         var nextEvent = 0
         var extraPolls = 0
         var accessRevision = handler.accessRevision
-        callGuard = handler.makeCallGuard()
 
         while true {
             if nextEvent == eventCount {
@@ -136,7 +133,7 @@ struct ServerLoop: ~Copyable {
             }
             firstReadAt = .zero
             isOverdue = false
-            if mailbox.hasHandovers { takeHandovers() }
+            if mailbox.hasHandovers { takeHandovers(handler) }
             if gauges.isStopping.load(ordering: .acquiring) { return closeAll() }
             while nextEvent < eventCount && !isOverdue {
                 let event = events[nextEvent]
@@ -204,7 +201,7 @@ struct ServerLoop: ~Copyable {
         return Int(min(next.milliseconds(since: clock.passStart), Self.longestWaitMilliseconds))
     }
 
-    private mutating func takeHandovers() {
+    private mutating func takeHandovers(_ handler: some RequestHandler) {
         var arrived: [Connection.Pointer] = []
         mailbox.takeHandovers { arrived.append($0) }
         for connection in arrived {
@@ -214,9 +211,14 @@ struct ServerLoop: ~Copyable {
             expect(connection, by: connection.pointee.deadline)
             planDeadlineCheck(at: connection.pointee.acceptedAt + configuration.trialMilliseconds)
             if connection.pointee.trial != .none { trials.append(connection) }
-            guard let port = connection.pointee.port.take() else { continue }
             let number = connection.pointee.protocolState.number
-            let session = port.makeSession(connection: number, callGuard: callGuard, configuration: configuration)
+            handler.accepted(connection: number, from: BoundAddress(ofPeer: connection.pointee.socket)?.host ?? "")
+            guard let port = connection.pointee.port.take() else { continue }
+            let session = port.makeSession(
+                connection: number,
+                authenticator: handler.authenticator,
+                configuration: configuration
+            )
             session.setServing(isServing)
             connection.pointee.session = session
             planDeadlineCheck(at: clock.passStart)

@@ -45,9 +45,8 @@ final class Call {
     @exclusivity(unchecked) var hasMoved = true
     /// The call had bytes to receive or to send at that check.
     @exclusivity(unchecked) var wasMidway = false
-    /// What its headers showed, if that allowed the call, and when that was judged.
+    /// From its header `authorization`.
     @exclusivity(unchecked) var token: [UInt8]?
-    @exclusivity(unchecked) var judgedAt = MonotonicTime.max
 
     init(stream: Int32, deadline: MonotonicTime) {
         self.stream = stream

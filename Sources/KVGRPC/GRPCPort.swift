@@ -7,9 +7,9 @@ package struct GRPCPort: Port {
 
     package func makeSession(
         connection: UInt64,
-        callGuard: (any CallGuard)?,
+        authenticator: (any Authenticator)?,
         configuration: ServerConfiguration
     ) -> any PortSession {
-        HTTP2Connection(number: connection, limits: .init(configuration), callGuard: callGuard)
+        HTTP2Connection(number: connection, limits: .init(configuration), authenticator: authenticator)
     }
 }

@@ -8,7 +8,8 @@ extension HTTP2Connection {
         var count = 0
         while count < requests.count && count < ready.count && outputBytes < limits.outputBytes {
             let call = ready[count]
-            judgeAgain(call, now: now)
+            // All requests of a batch have one token.
+            if count == 0 { presentToken(of: call) } else if call.token != presentedToken { break }
             if let request = request(of: call, now: now) {
                 requests.initializeElement(at: count, to: request)
                 count += 1

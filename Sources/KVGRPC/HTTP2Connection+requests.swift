@@ -43,7 +43,6 @@ extension HTTP2Connection {
         calls[stream] = call
         heldBytes += call.heldBytes
         opening = call
-        token = nil
     }
 
     /// - Returns: false = the headers are too large.
@@ -59,7 +58,7 @@ extension HTTP2Connection {
             if let milliseconds = GRPCTimeout.milliseconds(value) {
                 (call.deadline, call.hasOwnDeadline) = (now + milliseconds, true)
             }
-        case 13 where callGuard != nil && Self.equal(name, "authorization"): token = Self.token(value)
+        case 13 where authenticator != nil && Self.equal(name, "authorization"): call.token = Self.token(value)
         case 13 where Self.equal(name, "grpc-encoding"): call.isGzip = Self.equal(value, "gzip")
         default: break
         }
@@ -78,35 +77,35 @@ extension HTTP2Connection {
         guard let endpoint = call.endpoint else {
             return fail(call, RPCError(.unimplemented, "this server knows no such method"))
         }
-        if let refusal = refusal(of: endpoint, token) { return fail(call, refusal) }
+        // Health and reflection tell nothing that is secret, and Kubernetes asks for health without TLS.
         guard case .store(let method) = endpoint else { return }
+        if needsTLS {
+            let message = "the server speaks TLS at this port: make a secure channel to it"
+            return fail(call, RPCError(.invalidArgument, message))
+        }
         if !call.hasOwnDeadline, method == .watch || method == .lock { call.deadline += GRPCTimeout.waitMilliseconds }
-        allowedCall = (method, token)
-        (call.token, call.judgedAt) = (token, now)
+        guard let authenticator else { return }
+        // The handler would refuse a stranger's request too, but only after it has taken memory here.
+        presentToken(of: call)
+        if authenticator.isKnown(number) {
+            knownCall = call
+        } else {
+            fail(call, authenticator.refuse(method, on: number))
+        }
     }
 
-    /// Judges a call again that is executed long after its headers came: its token may be revoked by now.
-    func judgeAgain(_ call: Call, now: MonotonicTime) {
-        guard callGuard != nil, now.milliseconds(since: call.judgedAt) > Self.verdictMilliseconds else { return }
-        call.judgedAt = now
-        if let endpoint = call.endpoint, let refusal = refusal(of: endpoint, call.token) { fail(call, refusal) }
+    /// Makes the handler take this call's token for the connection's next requests.
+    func presentToken(of call: Call) {
+        if call.token == presentedToken { return }
+        presentedToken = call.token
+        authenticator?.present(token: call.token, on: number)
     }
 
     /// A client whose token was revoked is anonymous again.
     func reviewAccess() {
-        if let (method, token) = allowedCall, refusal(of: .store(method), token) != nil { allowedCall = nil }
-    }
-
-    private static let verdictMilliseconds: UInt64 = 100
-
-    /// Health and reflection tell nothing that is secret, and Kubernetes asks for health without TLS. All else is
-    /// judged here, before its request is kept, executed or routed: other nodes do what this one asks.
-    private func refusal(of endpoint: Endpoint, _ token: [UInt8]?) -> RPCError? {
-        guard case .store(let method) = endpoint else { return nil }
-        if needsTLS {
-            return RPCError(.invalidArgument, "the server speaks TLS at this port: make a secure channel to it")
-        }
-        return callGuard?.refusal(of: method, token: token, connection: number, names: certificateNames)
+        guard let call = knownCall else { return }
+        presentToken(of: call)
+        if authenticator?.isKnown(number) == false { knownCall = nil }
     }
 
     private static let scheme = Array("bearer ".utf8)

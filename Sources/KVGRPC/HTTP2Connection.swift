@@ -49,14 +49,12 @@ final class HTTP2Connection: PortSession {
     /// The call whose headers are arriving.
     @exclusivity(unchecked) var opening: Call?
     @exclusivity(unchecked) private var headerBlocks = HeaderBlockMeter()
-    /// Nil = every call is executed.
-    let callGuard: (any CallGuard)?
+    /// Nil = the server wants no tokens.
+    let authenticator: (any Authenticator)?
     /// The client speaks no TLS, and has to.
     @exclusivity(unchecked) var needsTLS = false
-    /// The DNS names in the client's verified certificate.
-    @exclusivity(unchecked) var certificateNames: [String] = []
-    /// What that call shows.
-    @exclusivity(unchecked) var token: [UInt8]?
+    /// The token that the handler takes for this connection now.
+    @exclusivity(unchecked) var presentedToken: [UInt8]?
     /// When the last bytes arrived, or `.zero` if none have.
     @exclusivity(unchecked) private(set) var now = MonotonicTime.zero
     /// The bytes of messages transferred since the last check for slow calls.
@@ -71,14 +69,14 @@ final class HTTP2Connection: PortSession {
     @exclusivity(unchecked) private var isBroken = false
     /// The client has shown that it speaks HTTP/2.
     @exclusivity(unchecked) var isEstablished = false
-    /// The last call of the store that was allowed here, as long as it would be allowed again.
-    @exclusivity(unchecked) var allowedCall: (method: Method, token: [UInt8]?)?
-    var isAnonymous: Bool { !isEstablished || needsTLS || callGuard != nil && allowedCall == nil }
+    /// The last call of a known caller, for as long as the server knows its token or certificate.
+    @exclusivity(unchecked) var knownCall: Call?
+    var isAnonymous: Bool { !isEstablished || needsTLS || authenticator != nil && knownCall == nil }
 
-    init(number: UInt64, limits: Limits, callGuard: (any CallGuard)? = nil) {
+    init(number: UInt64, limits: Limits, authenticator: (any Authenticator)? = nil) {
         self.number = number
         self.limits = limits
-        self.callGuard = callGuard
+        self.authenticator = authenticator
         openSession()
     }
 
@@ -91,8 +89,6 @@ final class HTTP2Connection: PortSession {
     func takeProgress() -> Bool { exchange(&hasMoved, with: false) }
 
     func takeCancelled() -> [UInt32] { exchange(&cancelled, with: []) }
-
-    func identified(names: [String]) { certificateNames = names }
 
     func noteMissingTLS() { needsTLS = true }
 

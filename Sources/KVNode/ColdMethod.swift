@@ -36,7 +36,7 @@ struct ColdMethod: Sendable {
         return try body(handler, request, now, output)
     }
 
-    static func check(_ request: RequestFrame, _ size: Size, _ limits: Limits) throws(RPCError) {
+    private static func check(_ request: RequestFrame, _ size: Size, _ limits: Limits) throws(RPCError) {
         let maxBytes =
             switch size {
             case .small: 2048
@@ -48,7 +48,7 @@ struct ColdMethod: Sendable {
         throw RPCError(.resourceExhausted, message, reason: .tooLarge)
     }
 
-    /// The handlers by their methods' full names. A method new in kv.proto needs a line here and nothing in the
+    /// The handlers by their methods' full names. A new method needs a line here and nothing in the
     /// transport.
     private static let byName: [String: ColdMethod] = [
         "kv.Kv.GetShardContents": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
@@ -100,8 +100,11 @@ struct ColdMethod: Sendable {
             }
             return nil
         },
-        // If the server needs no token, it accepts every token.
-        "kv.Kv.Authenticate": unary { (handler, request: AuthenticateRequest, now) in AuthenticateResponse() },
+        "kv.Kv.Authenticate": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+            try handler.access.authenticate(AuthenticateRequest(decoding: frame.payload), on: frame.connection)
+            handler.frames.response(frame.requestID, AuthenticateResponse(), to: output)
+            return nil
+        },
         "kv.Peer.Introduce": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try IntroduceRequest(decoding: frame.payload)
             let response = try handler.introduce(request, connection: frame.connection)
@@ -126,7 +129,7 @@ struct ColdMethod: Sendable {
     static func table() -> [Method: ColdMethod] {
         var table: [Method: ColdMethod] = [:]
         for (method, name) in Method.all where !hot.contains(method) && method.writeRequest == nil {
-            guard let handler = byName[name] else { preconditionFailure("no handler for \(name) of kv.proto") }
+            guard let handler = byName[name] else { preconditionFailure("no handler for \(name)") }
             table[method] = handler
         }
         return table

@@ -1,7 +1,7 @@
 import KVCore
 package import KVDiskLog
 package import KVMembership
-import KVSecurity
+package import KVSecurity
 package import KVSharding
 package import KVStorage
 package import KVWire
@@ -156,11 +156,18 @@ package final class Node: Sendable {
 
     /// A handler for one thread; the thread calls its `maintain`, which does that thread's share of the background
     /// work.
-    /// - Parameter answers: takes what comes later than its batch.
-    package func makeHandler(answers: any LateAnswers) -> NodeHandler { NodeHandler(node: self, answers: answers) }
+    /// - Parameters:
+    ///   - answers: takes what comes later than its batch.
+    ///   - rules: nil = clients need no token.
+    package func makeHandler(answers: any LateAnswers, rules: AccessRules? = nil) -> NodeHandler {
+        NodeHandler(node: self, answers: answers, rules: rules)
+    }
 
     /// What was answered since the start, by method.
     package var requestTotals: [RequestMeter.Total] { info.requestTotals }
+
+    /// The requests since the start, by the name in the access list.
+    package var requestsByToken: [String: Int] { info.requestsByToken }
 
     func isShard(_ number: Int) -> Bool { number >= 1 && number <= shardCount }
 

@@ -19,7 +19,9 @@ extension NodeHandler {
             guard frame.isRouted else { throw refusal(.notHosted(shard: shard)) }
             throw RPCError(.invalidArgument, "there is no shard \(shard); the map has 1…\(node.shardCount)")
         }
-        if request.copy != nil, !mayCall(.store, frame.connection) { throw refusal(.notPeer) }
+        if request.copy != nil, access.verdict(on: .store, of: frame.connection) != .allowed {
+            throw access.denial(ofStranger: frame.connection, "\(frame.method.name) with the field copy")
+        }
         let (store, generation, view, isMember) = withStream(shard) {
             ($0.store, $0.generation, $0.view, $0.role.isMember)
         }

@@ -21,9 +21,10 @@ extension NodeHandler {
             clientChallenge: request.challenge
         )
         guard node.proofs.secret.accepts(request.proof, of: claim, by: .client) else {
-            throw RPCError(.unauthenticated, "the proof of membership is wrong: the nodes' cluster secrets differ")
+            let message = "the proof of membership is wrong: the nodes' cluster secrets differ"
+            throw access.audited(RPCError(.unauthenticated, message), on: connection)
         }
-        peers.insert(connection)
+        access.update(connection) { $0.isMember = true }
         return IntroduceResponse(proof: node.proofs.secret.proof(of: claim, by: .server))
     }
 

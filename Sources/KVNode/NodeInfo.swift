@@ -43,6 +43,10 @@ final class NodeInfo: Sendable {
 
     var requestTotals: [RequestMeter.Total] { RequestMeter.totals(meters.withLock(\.self)) }
 
+    var requestsByToken: [String: Int] {
+        meters.withLock(\.self).reduce(into: [:]) { $0.merge($1.requestsByToken, uniquingKeysWith: +) }
+    }
+
     /// Encodes each map only once, because a large one takes long.
     func json(of map: ShardMap, epoch: UInt64) -> [UInt8] {
         mapJSON.withLock { known in

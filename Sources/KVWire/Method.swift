@@ -22,10 +22,6 @@ public struct Method: Sendable, Hashable, RawRepresentable {
         }
     }
 
-    /// Only other servers may call it, or an operator who can read the registry. A caller whose token allows
-    /// administration may also call `recover`.
-    package var isForMembers: Bool { rawValue >> 8 == 1 || self == .recover }
-
     /// The full name, or the number if there is no such method.
     package var name: String {
         Self.all.first { $0.method == self }?.name ?? "0x" + String(rawValue, radix: 16)

@@ -4,7 +4,6 @@ package import KVCore
 public struct RequestFrame {
     package var method: Method
     /// Its caller knows no shards and no views, so the node finds the shard's replicas and waits through failovers.
-    /// Its port has asked the handler's `CallGuard`.
     package var isRouted = false
     package var requestID: UInt32
     /// How long the caller waits, in milliseconds; 0 = it did not say.
@@ -89,6 +88,9 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// Begins a pass of the loop. The requests that follow were all waiting at the same time.
     func beginPass()
 
+    /// The next requests have waited unusually long, up to this time, because the loop had other work.
+    func loopWasBusy(milliseconds: UInt64)
+
     /// The loop has handled all events of this pass, and all answers of other nodes. It now writes the late answers
     /// and the requests to other nodes, and then waits.
     /// - Returns: in how many milliseconds at the latest the handler wants the next pass; 0 = at once.
@@ -128,6 +130,9 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// What a new connection is told.
     func hello(connection: UInt64, now: MonotonicTime) -> Hello
 
+    /// A connection begins.
+    /// - Parameter host: the numeric address of its other side.
+    func accepted(connection: UInt64, from host: String)
     /// The other side of a connection has proved a certificate with these DNS names.
     func identified(connection: UInt64, names: [String])
     /// Another server, or an operator, has proved on this connection that it belongs to the cluster.
@@ -137,7 +142,7 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// Changes when a connection may have become anonymous again.
     var accessRevision: UInt64 { get }
     /// For ports whose calls each bring their own token. Nil = the server wants none.
-    func makeCallGuard() -> (any CallGuard)?
+    var authenticator: (any Authenticator)? { get }
 
     /// The caller has given up a request. A Watch or a Lock that waits is answered at once.
     func cancel(_ requestID: UInt32, of connection: UInt64)
@@ -167,11 +172,13 @@ extension RequestHandler {
     package var lateBytes: Int { 0 }
     package func beginPass() {}
     package func endPass(now: MonotonicTime) -> Int { .max }
+    package func accepted(connection: UInt64, from host: String) {}
+    package func loopWasBusy(milliseconds: UInt64) {}
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }
     package func isAnonymous(connection: UInt64) -> Bool { false }
     package var accessRevision: UInt64 { 0 }
-    package func makeCallGuard() -> (any CallGuard)? { nil }
+    package var authenticator: (any Authenticator)? { nil }
     package func cancel(_ requestID: UInt32, of connection: UInt64) {}
     package func stoppedSending(connection: UInt64) {}
     package func beginDraining() {}

@@ -15,6 +15,7 @@ struct TokenCommand: ParsableCommand {
 
             EXAMPLES
               shardkv token web --allow read,write --file tokens > web.token
+              shardkv token shop --allow read,write --prefix shop: --prefix '{shop:' --file tokens > shop.token
               shardkv get color --token-file web.token
             """
     )
@@ -25,10 +26,29 @@ struct TokenCommand: ParsableCommand {
     @Option(help: "read, write, administer, or several with commas; without it, what the name's newest token allows.")
     var allow: Permissions?
 
+    @Option(
+        help: ArgumentHelp(
+            "Limit the token to the keys that begin with this text; repeat it for more prefixes.",
+            discussion: "%XX stands for any byte. The default is the limit of the name's newest token."
+        ),
+        transform: { text in
+            if let prefix = KeyPrefix(text), !text.hasSuffix("*") { return prefix }
+            throw ValidationError("give the keys' first bytes, without a wildcard; write %25 for % and %2A for *")
+        }
+    )
+    var prefix: [KeyPrefix] = []
+
+    @Flag(help: "Allow all keys, although the name's newest token is limited to prefixes.")
+    var allKeys = false
+
+    @Flag(help: "Print JSON.")
+    var json = false
+
     @Option(help: "The servers' file of tokens, which is made if it is not there.", completion: .file())
     var file: String
 
     func validate() throws {
+        if allKeys, !prefix.isEmpty { throw ValidationError("Give either --prefix or --all-keys") }
         if name.isEmpty || name.contains(where: { $0.isWhitespace || $0 == "#" }) {
             throw ValidationError("a name has neither spaces nor #")
         }
@@ -38,11 +58,12 @@ struct TokenCommand: ParsableCommand {
         let token = AccessToken.random()
         try FollowedFile.withLock(file) {
             var list = try TokenFile(path: file)
-            let hasRevoked = try list.add(token.digest, for: name, allow: allow)
+            let prefixes = prefix.isEmpty && !allKeys ? nil : prefix
+            let hasRevoked = try list.add(token.digest, for: name, allow: allow, prefixes: prefixes)
             try list.write()
             if hasRevoked { StandardStream.note("warning: the oldest token of \(name) is revoked; a name has two") }
         }
-        try StandardStream.output.write("\(token.text)\n")
+        try StandardStream.output.write(json ? "{\"token\": \"\(token.text)\"}\n" : "\(token.text)\n")
     }
 }
 

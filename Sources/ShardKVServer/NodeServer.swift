@@ -255,13 +255,9 @@ package final class NodeServer: Sendable {
             listener.translator = GRPCPort()
             serverConfiguration.listeners.append(listener)
         }
-        guard let rules = configuration.security.rules?.rules else {
-            return EpollServer(configuration: serverConfiguration, logger: logger, dialer: dialer) { _, answers in
-                node.makeHandler(answers: answers)
-            }
-        }
+        let rules = configuration.security.rules?.rules
         return EpollServer(configuration: serverConfiguration, logger: logger, dialer: dialer) { _, answers in
-            GuardedHandler(node.makeHandler(answers: answers), rules: rules)
+            node.makeHandler(answers: answers, rules: rules)
         }
     }
 
@@ -297,6 +293,7 @@ package final class NodeServer: Sendable {
             readiness: node.readiness,
             replication: node.replicationGauges,
             requests: node.requestTotals,
+            requestsByToken: node.requestsByToken,
             shedRequests: Overload.count.load(ordering: .relaxed),
             connectionCount: server.connectionCount,
             slowConnectionCount: server.slowConnectionCount,

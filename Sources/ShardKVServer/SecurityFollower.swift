@@ -17,8 +17,8 @@ final class SecurityFollower: Sendable {
     }
 
     private static let warningSeconds = 14 * 86_400
-    /// Refused requests get one line of the log in so many calls of `refresh`.
-    private static let refusalSeconds = 60
+    /// The period of the audit log, in calls of `refresh`.
+    private static let auditSeconds = 60
 
     private struct State {
         var rules: FollowedRules?
@@ -26,7 +26,7 @@ final class SecurityFollower: Sendable {
         var faults: [String: String] = [:]
         /// The problems that the last call found.
         var problems: [Problem] = []
-        var secondsUntilRefusals = 0
+        var refreshCount = 0
     }
 
     private let node: String
@@ -61,7 +61,8 @@ final class SecurityFollower: Sendable {
             case .loaded: note("tokens", nil, &state)
             case .refused(let why): note("tokens", why, &state)
             }
-            logRefusals(&state)
+            state.refreshCount += 1
+            writeAuditLog(endsPeriod: state.refreshCount.isMultiple(of: Self.auditSeconds))
             state.faults["certificates for etcd"] = etcd?.refresh()
             let problems =
                 state.faults.sorted { $0.key < $1.key }.map { Problem.fileRefused(at: node, files: $0, $1) }
@@ -88,11 +89,17 @@ final class SecurityFollower: Sendable {
         if fault == nil { logger.info("the changed \(what) are in force") }
     }
 
-    private func logRefusals(_ state: inout State) {
-        state.secondsUntilRefusals = max(0, state.secondsUntilRefusals - 1)
-        guard state.secondsUntilRefusals == 0, let refusals = state.rules?.rules.takeRefusals() else { return }
-        state.secondsUntilRefusals = Self.refusalSeconds
-        logger.warning("a request was refused: \(refusals.last)", metadata: ["refusals": "\(refusals.count)"])
+    /// Logs the administrative and the refused calls since the last time.
+    func writeAuditLog(endsPeriod: Bool) {
+        for event in security.rules?.rules.audit.take(endsPeriod: endsPeriod) ?? [] {
+            var caller: Logger.Metadata = ["token": "\(event.name)"]
+            if !event.host.isEmpty { caller["address"] = "\(event.host)" }
+            if event.kind == .administrative {
+                logger.notice("an administrative call: \(event.text)", metadata: caller)
+            } else {
+                logger.warning("a request was refused: \(event.text.onOneLine)", metadata: caller)
+            }
+        }
     }
 
     private func connectionProblems(_ neighbours: Neighbours) -> [Problem] {

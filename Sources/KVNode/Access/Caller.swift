@@ -1,65 +1,50 @@
 import KVSecurity
 import KVWire
 
-/// The credentials that a connection has presented, and the permissions that they give.
+/// The other side of a connection: what it has proved, and what the access list grants for that.
 struct Caller {
-    enum Proof {
-        case nothing
-        case token(TokenDigest)
-        /// With these DNS names.
-        case certificate([String])
+    /// Its numeric address.
+    var host = ""
+    /// It is a server of the cluster, or an operator who has the cluster's secret.
+    var isMember = false
+    /// The DNS names of its verified certificate. They count only without a token.
+    var certificateNames: [String] = []
+    var token: TokenDigest?
+    /// Nil = the list does not know it.
+    private(set) var grant: Grant?
+
+    /// Its name in the access list, or what else it is.
+    var name: String { isMember ? "(cluster)" : grant?.name ?? "(none)" }
+
+    /// To be called when its proofs or the list have changed.
+    mutating func lookUp(in list: AccessList) {
+        grant = if let token { list.grant(of: token) } else { list.grant(ofCertificate: certificateNames) }
     }
 
-    private let proof: Proof
-    private(set) var permissions: Permissions = []
-    /// The list has the token, or a name of the certificate.
-    private(set) var isKnown = false
-
-    init(_ proof: Proof, by list: AccessList) {
-        self.proof = proof
-        judge(by: list)
-    }
-
-    /// To be called again when the list has changed.
-    mutating func judge(by list: AccessList) {
-        switch proof {
-        case .nothing: return
-        case .token(let digest):
-            let found = list.permissions(of: digest)
-            permissions = found ?? []
-            isKnown = found != nil
-        case .certificate(let names):
-            permissions = list.permissions(ofCertificate: names)
-            isKnown = !permissions.isEmpty
-        }
-    }
-
-    /// Nil = it may call the method.
-    func refusal(of method: Method, at node: String) -> RPCError? {
-        let needed: Permissions
-        switch method.need {
-        case .nothing, .membership: return nil
-        case .anyPermission: needed = []
-        case .permission(let permission): needed = permission
-        }
-        if isKnown && permissions.isSuperset(of: needed) { return nil }
+    /// Says what it lacks for a request that was refused.
+    func refusal(of method: Method, at node: String) -> RPCError {
+        let needed: Permissions = if case .permission(let permission) = method.need { permission } else { [] }
         let what = "\(method.name) needs \(needed.isEmpty ? "a token" : "the permission \(needed)")"
-        if isKnown { return RPCError(.permissionDenied, "\(what), and this caller has \(permissions)") }
-        switch proof {
-        case .nothing:
-            let advice = "commands take it from --token-file or SHARDKV_TOKEN"
-            return RPCError(.unauthenticated, "\(what), and the client has sent no token: \(advice)")
-        case .token:
-            return RPCError(
-                .unauthenticated,
-                "\(what), and \(node) does not know the token: it is revoked, or not yet in --tokens"
-            )
-        case .certificate(let names):
-            let names = names.joined(separator: ", ")
-            return RPCError(
-                .unauthenticated,
-                "\(what), and \(node) lists no certificate of \(names): add it to --tokens"
-            )
+        guard let grant else { return RPCError(.unauthenticated, "\(what), and \(missingProof(at: node))") }
+        guard grant.permissions.isSuperset(of: needed) else {
+            return RPCError(.permissionDenied, "\(what), and this caller has \(grant.permissions)")
         }
+        let prefixes = (needed == .write ? grant.writePrefixes : grant.readPrefixes) ?? []
+        let listed = prefixes.map { "\"\($0)\"" }.joined(separator: " or ")
+        let limit = "\(grant.name) may \(needed) only keys that begin with \(listed)"
+        let remedy = method == .getShardContents ? "scan that prefix, or use" : "use"
+        return RPCError(
+            .permissionDenied,
+            method.namesItsKeys
+                ? "\(method.name) names other keys, and \(limit)"
+                : "\(method.name) covers a whole shard, and \(limit): \(remedy) a token without prefixes"
+        )
+    }
+
+    func missingProof(at node: String) -> String {
+        if token != nil { return "\(node) does not know the token: it is revoked, or not yet in --tokens" }
+        return certificateNames.isEmpty
+            ? "the client has sent no token: commands take it from --token-file or SHARDKV_TOKEN"
+            : "\(node) lists no certificate of \(certificateNames.joined(separator: ", ")): add it to --tokens"
     }
 }

@@ -24,4 +24,16 @@ extension Method {
         default: Method.all.contains { $0.method == self } ? .permission(.administer) : .nothing
         }
     }
+
+    /// Even a server without an access list allows it only to members of the cluster.
+    @inline(__always)
+    var isForMembers: Bool { rawValue >> 8 == 1 && self != .introduce || self == .recover }
+
+    /// Its request names all the keys that it reads or writes, so a token that is limited to prefixes may call it.
+    var namesItsKeys: Bool {
+        switch self {
+        case .get, .set, .delete, .replicateSet, .increment, .touch, .transact, .lock, .scan, .watch: true
+        default: false
+        }
+    }
 }

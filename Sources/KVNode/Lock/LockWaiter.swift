@@ -25,7 +25,7 @@ final class LockWaiter: Waiter {
 
     init(_ lock: LockRequest, _ frame: RequestFrame, of shard: Int, in room: WaitingRoom, now: MonotonicTime) {
         let (handler, latestEnd) = (room.handler, WaitingRoom.latestEnd(of: frame, now: now))
-        let isForwarded = handler.peers.contains(frame.connection)
+        let isForwarded = handler.access.isMember(frame.connection)
         let waitEnd = now + min(UInt64(clamping: lock.waitMilliseconds), Self.longestWait)
         self.lock = lock
         self.frame = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))

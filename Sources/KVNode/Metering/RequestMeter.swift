@@ -14,7 +14,7 @@ package final class RequestMeter: Sendable {
             100_000_000, 250_000_000, 500_000_000, 1_000_000_000, 2_500_000_000,
         ]
 
-    /// 32 methods for each of the two services, and one place for all others.
+    /// 32 methods of clients and operators, 32 of servers, and one place for all others.
     private static let methodCount = 65
     private static let codeCount = StatusCode.allCases.count
     /// The sum of the times, then the buckets.
@@ -26,6 +26,7 @@ package final class RequestMeter: Sendable {
     private let errors = Counters(methodCount * codeCount)
     private let times = Counters(methodCount * timeCount)
     private let batches = Counters(1)
+    private let tokens = Mutex<[String: TokenCounter]>([:])
     private let clock: @Sendable () -> StopwatchTime
 
     init(clock: @escaping @Sendable () -> StopwatchTime) { self.clock = clock }
@@ -41,6 +42,21 @@ package final class RequestMeter: Sendable {
 
     @inline(__always)
     func count(_ method: Method) { _ = requests.addAlone(Self.index(method)) }
+
+    /// The requests of all callers with one name in the access list.
+    final class TokenCounter: Sendable {
+        let requests = Atomic(0)
+    }
+
+    func counter(ofToken name: String) -> TokenCounter {
+        tokens.withLock { tokens in
+            let counter = tokens[name] ?? TokenCounter()
+            tokens[name] = counter
+            return counter
+        }
+    }
+
+    var requestsByToken: [String: Int] { tokens.withLock { $0.mapValues { $0.requests.load(ordering: .relaxed) } } }
 
     func fail(_ method: Method, _ code: StatusCode) {
         errors.add(Self.index(method) * Self.codeCount + Int(code.rawValue))
@@ -83,7 +99,7 @@ extension RequestMeter {
         package init(method: String) { self.method = method }
     }
 
-    /// In the order of kv.proto, then those of unknown methods.
+    /// In the order of their numbers, then those of unknown methods.
     static func totals(_ meters: [RequestMeter]) -> [Total] {
         let known = Method.all.map { (index($0.method), String($0.name.split(separator: ".").last ?? "")) }
         return (known + [(methodCount - 1, "other")]).map { index, name in

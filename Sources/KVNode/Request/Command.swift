@@ -18,12 +18,16 @@ enum Command {
     /// Not of the hot path: decoded when its turn comes.
     case cold
     case refused(Refusal)
+    /// This node has no replica of the key's shard.
+    case elsewhere(key: UnsafeRawBufferPointer, shard: Int)
+    /// Its caller lacks the permission.
+    case denied
 
     @inline(__always)
     var target: Target? {
         switch self {
         case .get(_, let target), .write(_, let target): target
-        case .store, .cold, .refused: nil
+        case .store, .cold, .refused, .elsewhere, .denied: nil
         }
     }
 }

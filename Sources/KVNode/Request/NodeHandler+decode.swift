@@ -1,5 +1,6 @@
 import CKeyValueProto
 import KVCore
+import KVSecurity
 import KVSharding
 import KVStorage
 import KVWire
@@ -16,6 +17,8 @@ extension NodeHandler {
             (commands + count).initialize(to: command(requests[count]))
             if case .refused = commands[count], decoder.isFull, count > 0 { break }
             count += 1
+            // The permissions of the next requests depend on this one.
+            if requests[count - 1].method == .authenticate { break }
         }
         // In a batch of one there is nothing to do meanwhile.
         if count > 1 { prefetch(count) }
@@ -24,38 +27,41 @@ extension NodeHandler {
 
     @inline(__always)
     private func command(_ request: RequestFrame) -> Command {
-        if request.method.rawValue > Method.delete.rawValue, !mayCall(request.method, request.connection) {
-            return .refused(.notPeer)
-        }
+        // Without an access list, all but the members' methods are open to everybody.
+        let isChecked = needsTokens || request.method.isForMembers
+        let verdict = isChecked ? access.verdict(on: request.method, of: request.connection) : .allowed
+        if verdict == .denied { return .denied }
+        let mutation: Mutation?
         switch request.method {
         case .get:
             guard let get = decoder.get(request.payload) else { return .refused(.malformed) }
-            return locate(get.pointee.key.view) { .get(get, $0) }
+            let key = get.pointee.key.view
+            if verdict == .limited, !access.allows(key, to: .read, on: request.connection) { return .denied }
+            return locate(key) { .get(get, $0) }
         case .set, .replicateSet, .passOn:
             guard let set = decoder.set(request.payload) else { return .refused(.malformed) }
             if request.method != .set, !set.pointee.isReplicable { return .refused(.invalid(.notReplicable)) }
-            // A witness has accepted a Set that it passes on, perhaps under other limits, and its client may be done.
-            return command(
-                .set(set),
-                within: request.method == .passOn ? Limits(maxKeyBytes: .max, maxValueBytes: .max) : settings.limits
-            )
-        case .delete: return command(decoder.delete(request.payload).map { .delete($0) }, within: settings.limits)
-        case .increment:
-            return command(decoder.increment(request.payload).map { .increment($0) }, within: settings.limits)
-        case .touch: return command(decoder.touch(request.payload).map { .touch($0) }, within: settings.limits)
-        case .lock: return command(decoder.lock(request.payload).map { .lock($0, .unqueued) }, within: settings.limits)
+            mutation = .set(set)
+        case .delete: mutation = decoder.delete(request.payload).map { .delete($0) }
+        case .increment: mutation = decoder.increment(request.payload).map { .increment($0) }
+        case .touch: mutation = decoder.touch(request.payload).map { .touch($0) }
+        case .lock: mutation = decoder.lock(request.payload).map { .lock($0, .unqueued) }
         case .transact:
-            guard let transaction = decoder.transact(request.payload) else {
-                return .refused(decoder.isFull ? .invalid(.longTransaction) : .malformed)
-            }
-            return command(.transact(transaction), within: settings.limits)
+            mutation = decoder.transact(request.payload).map { .transact($0) }
+            if mutation == nil, decoder.isFull { return .refused(.invalid(.longTransaction)) }
         case .store: return decoder.store(request.payload).map { .store($0) } ?? .refused(.malformed)
         default: return .cold
         }
+        guard let mutation else { return .refused(.malformed) }
+        if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: request.connection) }) {
+            return .denied
+        }
+        // A witness has accepted a Set that it passes on, perhaps under other limits, and its client may be done.
+        let limits = request.method == .passOn ? Limits(maxKeyBytes: .max, maxValueBytes: .max) : settings.limits
+        return command(mutation, within: limits)
     }
 
-    private func command(_ mutation: Mutation?, within limits: Limits) -> Command {
-        guard let mutation else { return .refused(.malformed) }
+    private func command(_ mutation: Mutation, within limits: Limits) -> Command {
         let rules = RequestRules(limits: limits, storedKeyBytes: settings.storedLimits.maxKeyBytes, routing: routing)
         do throws(Refusal) {
             try mutation.options.checkID()
@@ -71,7 +77,7 @@ extension NodeHandler {
         if key.count > settings.storedLimits.maxKeyBytes { return .refused(.longKey(bytes: key.count)) }
         let place = KeyPlace(key, pool)
         let shard = routing.shard(of: key, fingerprint: place.fingerprint)
-        guard let store = table.store(shard) else { return .refused(.notHosted(shard: shard)) }
+        guard let store = table.store(shard) else { return .elsewhere(key: key, shard: shard) }
         let stripe = store._withUnsafeGuaranteedRef { $0.stripe(place.hash) }
         stripe.prefetch()
         return command(Target(shard: shard, place: place, store: UInt(bitPattern: store.toOpaque()), stripe: stripe))
@@ -96,10 +102,5 @@ extension NodeHandler {
             table.prefetchCall(.outcomes, of: mutation.options.call.client, in: target.shard)
             target.stripe.prefetchDigest(target.place.fingerprint)
         }
-    }
-
-    func mayCall(_ method: Method, _ connection: UInt64) -> Bool {
-        if !method.isForMembers || method == .introduce || peers.contains(connection) { return true }
-        return method == .recover && operators.contains(connection) || node.ablations.contains(.membership)
     }
 }

@@ -27,6 +27,10 @@ extension NodeHandler {
         case .write(let mutation, let target): refusal = write(mutation, at: target.place, of: target.shard, exchange)
         case .store(let store): refusal = receive(store, exchange)
         case .refused(let found): refusal = found
+        case .elsewhere(_, let shard): refusal = .notHosted(shard: shard)
+        case .denied:
+            deny(exchange)
+            refusal = nil
         case .cold:
             // A caller that asks in a batch waits for the end.
             let rest = beginCold(exchange.request.pointee, now: exchange.now, output: exchange.output)
@@ -34,9 +38,17 @@ extension NodeHandler {
             refusal = nil
         }
         meter.count(exchange.request.pointee.method)
+        if needsTokens { access.count(on: exchange.request.pointee.connection) }
         if let refusal { refuse(refusal, exchange) }
         // Without output it is answered later.
         if start != .zero, exchange.output.count > before { meter.time(exchange.request.pointee.method, since: start) }
+    }
+
+    @inline(never)
+    private func deny(_ exchange: Exchange) {
+        let error = access.denial(of: exchange.request.pointee.method, on: exchange.request.pointee.connection)
+        meter.fail(exchange.request.pointee.method, error.code)
+        frames.error(exchange.id, error, to: exchange.output)
     }
 
     @inline(never)
@@ -65,9 +77,7 @@ extension NodeHandler {
             guard let method = coldMethods[request.method] else {
                 throw Refusal.unknownMethod.error(method: request.method, node: node)
             }
-            guard mayCall(request.method, request.connection) else {
-                throw Refusal.notPeer.error(method: request.method, node: node)
-            }
+            try access.admit(request)
             return try method.answer(self, request, now: now, output)
         } catch {
             meter.fail(request.method, error.code)

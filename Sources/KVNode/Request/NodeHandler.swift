@@ -1,5 +1,6 @@
 package import KVCore
 import KVMembership
+import KVSecurity
 import KVSharding
 import KVStorage
 package import KVWire
@@ -24,6 +25,9 @@ package final class NodeHandler: RequestHandler {
     let coldMethods = ColdMethod.table()
     let frames = ResponseFrames()
     let meter: RequestMeter
+    let access: AccessControl
+    /// The server has an access list.
+    let needsTokens: Bool
     private let readSection: EpochReclamation.ReadSection
 
     /// Takes what comes later than its batch.
@@ -50,16 +54,12 @@ package final class NodeHandler: RequestHandler {
     var sweepDueAt = MonotonicTime.zero
     var trimAt = MonotonicTime.zero
 
-    /// Connections of other servers.
-    var peers: Set<UInt64> = []
-    /// Connections of callers whose tokens or certificates let them administer.
-    var operators: Set<UInt64> = []
     /// Connections whose requests were forwarded.
     var waitingConnections: [UInt64: ConnectionLiveness] = [:]
     /// The watchers and lock waiters; nil = there never was one.
     @exclusivity(unchecked) var room: WaitingRoom?
 
-    init(node: Node, answers: any LateAnswers) {
+    init(node: Node, answers: any LateAnswers, rules: AccessRules?) {
         self.node = node
         self.answers = answers
         (table, pool, settings, longestCall) = (node.table, node.pool, node.settings, node.times.longestCall)
@@ -67,6 +67,9 @@ package final class NodeHandler: RequestHandler {
         (index, inbox) = node.inboxes.add(answers)
         loopBit = LoopSignals.bit(ofLoop: index)
         meter = node.info.makeMeter { [environment = node.environment] in environment.stopwatch }
+        let trustsStrangers = node.ablations.contains(.membership)
+        access = AccessControl(rules: rules, node: node.name, meter: meter, trustsStrangers: trustsStrangers)
+        needsTokens = rules != nil
         readSection = node.reclamation.makeReadSection()
         held.initialize(
             to: HeldAnswers(
@@ -95,7 +98,11 @@ package final class NodeHandler: RequestHandler {
         return address
     }
 
-    package func beginPass() { frames.load = 0 }
+    package func beginPass() {
+        frames.load = 0
+        // The callers of waiting requests ask again, and meet the new access list.
+        if needsTokens, access.followRules() { room?.endWaits(isDraining: false) }
+    }
 
     package func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
@@ -120,6 +127,7 @@ package final class NodeHandler: RequestHandler {
         let start = meter.beginBatch()
         (batchStart, lateBytes) = (start, 0)
         meter.count(request.method)
+        if needsTokens { access.count(on: request.connection) }
         let rest = withStores { beginCold(request, now: now, output: output) }
         if start != .zero && rest == nil && output.count > 0 { meter.time(request.method, since: start) }
         return rest
@@ -162,17 +170,24 @@ package final class NodeHandler: RequestHandler {
         return hello
     }
 
+    package func accepted(connection: UInt64, from host: String) { access.update(connection) { $0.host = host } }
+
     /// A node's certificate proves membership as well as the cluster's secret does.
     package func identified(connection: UInt64, names: [String]) {
         let nodes = node.addresses
-        if names.contains(where: { nodes[$0] != nil }) { peers.insert(connection) }
+        access.update(connection) { caller in
+            caller.certificateNames = names
+            if names.contains(where: { nodes[$0] != nil }) { caller.isMember = true }
+        }
     }
 
-    package func isMember(connection: UInt64) -> Bool { peers.contains(connection) }
+    package func isMember(connection: UInt64) -> Bool { access.isMember(connection) }
+    package func isAnonymous(connection: UInt64) -> Bool { needsTokens && !access.isKnown(connection) }
+    package var accessRevision: UInt64 { access.revision }
+    package var authenticator: (any Authenticator)? { needsTokens ? access : nil }
 
     package func ended(connection: UInt64) {
-        peers.remove(connection)
-        operators.remove(connection)
+        access.forget(connection)
         room?.cancelAll(of: connection)
         waitingConnections.removeValue(forKey: connection)?.hasEnded.store(true, ordering: .relaxed)
     }

@@ -59,8 +59,6 @@ enum Refusal: Error {
     case overloaded
     /// Watchers and lock waiters have taken their share of the memory.
     case tooManyWaiters
-    /// A method for other servers, asked by a connection that has not proved to be one.
-    case notPeer
 
     func error(method: Method, node: Node) -> RPCError {
         switch self {
@@ -135,11 +133,6 @@ enum Refusal: Error {
                     + "\(node.name): wait for fewer keys, or spread the callers over more nodes",
                 reason: .overloaded,
                 retryAfterMilliseconds: 1000
-            )
-        case .notPeer:
-            RPCError(
-                .unauthenticated,
-                "only servers of the cluster may call \(method.name), after Introduce"
             )
         case .memoryFull:
             RPCError(

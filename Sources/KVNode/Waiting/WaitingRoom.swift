@@ -140,7 +140,7 @@ final class WaitingRoom {
     /// watchers between two requests and the unused interests have gone.
     func hasRoom(for connection: UInt64, now: MonotonicTime) -> Bool {
         var fits: Bool {
-            let own = handler.peers.contains(connection) ? 0 : bytesByConnection[connection] ?? 0
+            let own = handler.access.isMember(connection) ? 0 : bytesByConnection[connection] ?? 0
             return own < handler.node.budget.roomForWaiters
         }
         if fits || now < reliefAt { return fits }

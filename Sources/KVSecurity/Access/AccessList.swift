@@ -3,6 +3,7 @@
 /// ```
 /// # name  permissions  SHA-256 of the token, or "certificate" for who shows one with this name
 /// web     read,write   9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
+/// shop    read,write   60303ae22b998861bce3b28f33eec1be758a213c86c93c076dbe9f558c11c752  prefix=shop:
 /// ops     read,write,administer  certificate
 /// ```
 /// A name has two tokens at most, both valid: so they can be changed without an outage.
@@ -16,18 +17,19 @@ package struct AccessList: Sendable, Hashable {
         package var name: String
         package var permissions: Permissions
         package var proof: Proof
+        /// It may use only the keys that begin with one of these; empty = all keys.
+        package var prefixes: [KeyPrefix]
 
-        package init(name: String, permissions: Permissions, proof: Proof) {
+        package init(name: String, permissions: Permissions, proof: Proof, prefixes: [KeyPrefix] = []) {
             self.name = name
             self.permissions = permissions
             self.proof = proof
+            self.prefixes = prefixes
         }
 
         package var line: String {
-            switch proof {
-            case .token(let digest): "\(name) \(permissions) \(digest)"
-            case .certificate: "\(name) \(permissions) certificate"
-            }
+            let proof = if case .token(let digest) = proof { "\(digest)" } else { "certificate" }
+            return "\(name) \(permissions) \(proof)" + prefixes.map { " prefix=\($0)" }.joined()
         }
     }
 
@@ -37,9 +39,11 @@ package struct AccessList: Sendable, Hashable {
     }
 
     package static let maxTokensPerName = 2
+    package static let limitedAdministrator =
+        "administer affects all keys, so it cannot be limited to prefixes: use a token of its own for it"
 
     private var tokens: [TokenDigest: Credential] = [:]
-    private var certificates: [String: Permissions] = [:]
+    private var certificates: [String: [Credential]] = [:]
 
     package init() {}
 
@@ -49,7 +53,7 @@ package struct AccessList: Sendable, Hashable {
         for (index, line) in lines.enumerated() {
             guard let entry = try Self.entry(line, number: index + 1) else { continue }
             switch entry.proof {
-            case .certificate: certificates[entry.name, default: []].formUnion(entry.permissions)
+            case .certificate: certificates[entry.name, default: []].append(entry)
             case .token(let digest):
                 tokenCounts[entry.name, default: 0] += 1
                 if tokenCounts[entry.name]! > Self.maxTokensPerName {
@@ -65,29 +69,32 @@ package struct AccessList: Sendable, Hashable {
 
     /// Nil = an empty line, or a comment.
     package static func entry(_ line: some StringProtocol, number: Int) throws(Fault) -> Credential? {
-        let words = line.prefix { $0 != "#" }.split(whereSeparator: \.isWhitespace)
+        let words = line.split(whereSeparator: \.isWhitespace).prefix { $0.first != "#" }
         if words.isEmpty { return nil }
         func fault(_ what: String) -> Fault { Fault(description: "line \(number): \(what)") }
-        guard words.count == 3 else { throw fault("\(words.count) words, not 3: NAME PERMISSIONS SHA-256") }
+        guard words.count >= 3 else { throw fault("\(words.count) words, not 3: NAME PERMISSIONS SHA-256") }
         guard let permissions = Permissions(words[1]) else {
             throw fault("unknown permission in the second word: use read, write or administer")
         }
         // The messages do not quote the word, because it may be a token.
         if AccessToken(words[2]) != nil { throw fault("the third word is a token itself: write its SHA-256") }
+        let prefixes = words.dropFirst(3).compactMap { $0.hasPrefix("prefix=") ? KeyPrefix($0.dropFirst(7)) : nil }
+        guard prefixes.count == words.count - 3 else {
+            throw fault("each word after the third must be prefix=TEXT, with %20 for a space and %25 for a %")
+        }
+        if !prefixes.isEmpty, permissions.contains(.administer) { throw fault(limitedAdministrator) }
         if words[2] == "certificate" {
-            return Credential(name: String(words[0]), permissions: permissions, proof: .certificate)
+            return Credential(name: String(words[0]), permissions: permissions, proof: .certificate, prefixes: prefixes)
         }
         guard let digest = TokenDigest(hexadecimal: words[2]) else {
             throw fault("the third word is neither a SHA-256 in 64 digits nor \"certificate\"")
         }
-        return Credential(name: String(words[0]), permissions: permissions, proof: .token(digest))
+        return Credential(name: String(words[0]), permissions: permissions, proof: .token(digest), prefixes: prefixes)
     }
 
     /// Nil = the token is not known.
-    package func permissions(of token: TokenDigest) -> Permissions? { tokens[token]?.permissions }
+    package func grant(of token: TokenDigest) -> Grant? { tokens[token].flatMap { Grant([$0]) } }
 
-    /// What the names of a certificate may do, all together.
-    package func permissions(ofCertificate names: [String]) -> Permissions {
-        names.reduce(into: []) { $0.formUnion(certificates[$1] ?? []) }
-    }
+    /// What the names of a certificate may do, all together; nil = none of them is listed.
+    package func grant(ofCertificate names: [String]) -> Grant? { Grant(names.flatMap { certificates[$0] ?? [] }) }
 }

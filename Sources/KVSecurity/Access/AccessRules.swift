@@ -4,7 +4,7 @@ internal import Synchronization
 package final class AccessRules: Sendable {
     private let list: Mutex<AccessList>
     private let changes = Atomic<UInt64>(0)
-    private let refusals = Mutex<(count: Int, last: String)?>(nil)
+    package let audit = AuditLog()
 
     package init(_ list: AccessList) { self.list = Mutex(list) }
 
@@ -17,10 +17,4 @@ package final class AccessRules: Sendable {
         self.list.withLock { $0 = list }
         changes.add(1, ordering: .releasing)
     }
-
-    /// Keeps why a request was refused, for the server's log.
-    package func noteRefusal(_ message: String) { refusals.withLock { $0 = (($0?.count ?? 0) + 1, message) } }
-
-    /// The refusals since the last call; nil = none.
-    package func takeRefusals() -> (count: Int, last: String)? { refusals.withLock { $0.take() } }
 }

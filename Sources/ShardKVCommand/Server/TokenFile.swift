@@ -25,9 +25,11 @@ struct TokenFile {
     }
 
     /// Adds a token, in the place of the name's oldest one if there are two.
-    /// - Parameter allow: nil = as the newest one.
+    /// For `allow` and `prefixes`, nil means those of the newest one.
     /// - Returns: whether it took that place.
-    mutating func add(_ token: TokenDigest, for name: String, allow: Permissions?) throws(CommandFailure) -> Bool {
+    mutating func add(_ token: TokenDigest, for name: String, allow: Permissions?, prefixes: [KeyPrefix]? = nil)
+        throws(CommandFailure) -> Bool
+    {
         var known: [(line: Int, entry: AccessList.Credential)] = []
         do throws(AccessList.Fault) {
             for (index, line) in lines.enumerated() {
@@ -40,7 +42,12 @@ struct TokenFile {
         guard let permissions = allow ?? known.last?.entry.permissions else {
             throw CommandFailure("\(name) has no token yet: say what it may do, such as --allow read,write")
         }
-        lines.append(Substring(AccessList.Credential(name: name, permissions: permissions, proof: .token(token)).line))
+        var credential = AccessList.Credential(name: name, permissions: permissions, proof: .token(token))
+        credential.prefixes = prefixes ?? known.last?.entry.prefixes ?? []
+        if permissions.contains(.administer), !credential.prefixes.isEmpty {
+            throw CommandFailure(AccessList.limitedAdministrator)
+        }
+        lines.append(Substring(credential.line))
         guard known.count >= AccessList.maxTokensPerName else { return false }
         lines.remove(at: known[0].line)
         return true

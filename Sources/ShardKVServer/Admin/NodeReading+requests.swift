@@ -11,6 +11,13 @@ extension NodeReading {
             by: "method",
             requests.map { ($0.method, Double($0.requests)) }
         )
+        text.add(
+            "shardkv_token_requests_total",
+            "Requests by the name of their token or certificate in --tokens.",
+            .counter,
+            by: "token",
+            requestsByToken.sorted { $0.key < $1.key }.map { ($0.key, Double($0.value)) }
+        )
         text.describe("shardkv_request_errors_total", "Requests that were answered with an error.", .counter)
         for total in requests {
             for (code, count) in total.errors.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {

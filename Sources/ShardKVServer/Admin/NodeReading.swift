@@ -13,6 +13,8 @@ struct NodeReading: Sendable {
     var replication: ReplicationGauges
     /// By method.
     var requests: [RequestMeter.Total] = []
+    /// By the name in the access list.
+    var requestsByToken: [String: Int] = [:]
     /// The requests that load shedding refused.
     var shedRequests = 0
     /// Clients and other nodes.

@@ -100,7 +100,7 @@ struct CallTests {
         let opening = Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + [0, 0, 0, 4, 0, 0, 0, 0, 0]
         for isDraining in [false, true] {
             let configuration = ServerConfiguration(host: "127.0.0.1", port: 0)
-            let session = GRPCPort().makeSession(connection: 1, callGuard: nil, configuration: configuration)
+            let session = GRPCPort().makeSession(connection: 1, authenticator: nil, configuration: configuration)
             if isDraining { session.beginDraining() }
             let now = MonotonicTime(milliseconds: 1)
             (opening + call).withUnsafeBytes { session.receive($0, now: now) }

@@ -39,13 +39,13 @@ final class EchoHandler: RequestHandler {
     private let writer = ResponseFrames()
     private let answers: any LateAnswers
     private let shared: Shared
-    private let isGuarded: Bool
+    let authenticator: (any Authenticator)?
     private(set) var lateCount = 0
 
     init(_ answers: any LateAnswers, _ shared: Shared, isGuarded: Bool) {
         self.answers = answers
         self.shared = shared
-        self.isGuarded = isGuarded
+        authenticator = isGuarded ? TwoTokens(shared) : nil
     }
 
     func handle(
@@ -70,6 +70,9 @@ final class EchoHandler: RequestHandler {
     /// Nil = the answer comes late.
     private func value(for request: RequestFrame) throws(RPCError) -> [UInt8]? {
         guard request.isRouted else { throw RPCError(.internal, "not routed") }
+        if let authenticator, !authenticator.isKnown(request.connection) {
+            throw authenticator.refuse(request.method, on: request.connection)
+        }
         if request.method == .set {
             throw RPCError(.resourceExhausted, "busy", reason: .overloaded, retryAfterMilliseconds: 1020)
         }
@@ -102,17 +105,27 @@ final class EchoHandler: RequestHandler {
     }
 
     var accessRevision: UInt64 { shared.accessRevision.load(ordering: .relaxed) }
-    func makeCallGuard() -> (any CallGuard)? { isGuarded ? OneTokenGuard() : nil }
     func maintain(now: MonotonicTime) -> Int { 20 }
 }
 
-/// Lets the token `right` in, and the token `once` a single time.
-final class OneTokenGuard: CallGuard {
-    private var wasUsed = false
+/// Knows the token `right`, and the token `once` until the access list changes.
+final class TwoTokens: Authenticator {
+    private let shared: EchoHandler.Shared
+    private var tokens: [UInt64: String] = [:]
 
-    func refusal(of method: Method, token: [UInt8]?, connection: UInt64, names: [String]) -> RPCError? {
-        if token == Array("once".utf8) && !exchange(&wasUsed, with: true) { return nil }
-        return token == Array("right".utf8) ? nil : RPCError(.unauthenticated, "no token for \(method.name)")
+    init(_ shared: EchoHandler.Shared) { self.shared = shared }
+
+    func present(token: [UInt8]?, on connection: UInt64) {
+        tokens[connection] = token.map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    func isKnown(_ connection: UInt64) -> Bool {
+        let isRevoked = shared.accessRevision.load(ordering: .relaxed) > 0
+        return tokens[connection] == "right" || tokens[connection] == "once" && !isRevoked
+    }
+
+    func refuse(_ method: Method, on connection: UInt64) -> RPCError {
+        RPCError(.unauthenticated, "no token for \(method.name)")
     }
 }
 

@@ -37,9 +37,12 @@ struct SecurityTests {
         let call = client.call("/kv.Kv/Get", Self.get, [("authorization", "Bearer \(token)"), ("grpc-timeout", "1H")])
         client.send(Array(call.bytes.dropLast()))
         while server.heldBytes == 0 { usleep(1000) }
-        usleep(150_000)
-        client.send([call.bytes.last!])
+        server.shared.accessRevision.add(1, ordering: .relaxed)
+        // It must not pass with the token of the calls that are executed beside it.
+        let others = (0..<2).map { _ in client.call("/kv.Kv/Get", Self.get, [("authorization", "Bearer right")]) }
+        client.send([call.bytes.last!] + others.flatMap(\.bytes))
         #expect(client.answer(to: call.stream).status == status)
+        for other in others { #expect(client.answer(to: other.stream).status == "0") }
     }
 
     private func secureServer(acceptsPlain: Bool = false) throws -> GRPCTestServer {

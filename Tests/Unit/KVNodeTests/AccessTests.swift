@@ -8,19 +8,20 @@ import Testing
 
 /// One guarded node, as callers with different proofs meet it.
 private final class GuardedServer {
-    let server = Server()
+    let server: Server
     let rules: AccessRules
-    let handler: GuardedHandler
+    var handler: NodeHandler { server.handler }
+    var flags: UInt8 = 0
     private let output = OutputBuffer()
 
     init(_ list: String) throws {
         rules = AccessRules(try AccessList(list))
-        handler = GuardedHandler(server.handler, rules: rules)
+        server = Server(shardCount: 1, rules: rules)
     }
 
     /// The status of the answers to requests that arrive together on one connection; nil = it is not `StatusCode`'s.
     func send(_ requests: [(method: Method, payload: [UInt8])], connection: UInt64) -> [StatusCode?] {
-        let bytes = requests.enumerated().flatMap { Server.frame($1.method, UInt32($0), $1.payload) }
+        let bytes = requests.enumerated().flatMap { Server.frame($1.method, UInt32($0), $1.payload, flags: flags) }
         var state = ServerConnection(limits: server.limits, number: connection)
         var rest = (Preface.bytes + bytes)[...]
         output.clear()
@@ -104,8 +105,11 @@ struct AccessTests {
         }
     }
 
-    @Test func nothingIsAllowedWithoutAProof() throws {
+    /// A routed request is what a port sends that asks nobody.
+    @Test(arguments: [0, FrameFlags.routed])
+    func nothingIsAllowedWithoutAProof(flags: UInt8) throws {
         let guarded = try GuardedServer("web read \(AccessToken.random().digest)")
+        guarded.flags = flags
         for (method, name) in Method.all where method != .authenticate && method != .introduce {
             #expect(guarded.send(method, connection: 1) == .unauthenticated, "\(name)")
         }
@@ -127,39 +131,42 @@ struct AccessTests {
         guarded.handler.identified(connection: 7, names: ["web"])
         guarded.handler.identified(connection: 8, names: ["stranger"])
         _ = guarded.send(.get, connection: 7)
-        #expect(guarded.rules.takeRefusals() == nil)
+        #expect(guarded.rules.audit.take(endsPeriod: false).isEmpty)
         _ = guarded.send(.set, connection: 7)
         _ = guarded.send(.set, connection: 8)
-        let callGuard = TokenGuard(guarded.server.handler, rules: guarded.rules)
-        _ = callGuard.refusal(of: .set, token: nil, connection: 9, names: ["other"])
-        let refusals = try #require(guarded.rules.takeRefusals())
-        #expect(refusals.count == 3 && refusals.last.hasSuffix("n1 lists no certificate of other: add it to --tokens"))
-        #expect(guarded.rules.takeRefusals() == nil)
+        guarded.handler.identified(connection: 9, names: ["other"])
+        _ = guarded.handler.authenticator?.refuse(.set, on: 9)
+        let refusals = guarded.rules.audit.take(endsPeriod: false)
+        #expect(refusals.map(\.name) == ["web", "(none)", "(none)"])
+        #expect(refusals.last?.text.hasSuffix("n1 lists no certificate of other: add it to --tokens") == true)
+        #expect(guarded.server.node.requestsByToken == ["web": 2])
+        #expect(guarded.rules.audit.take(endsPeriod: false).isEmpty)
         let sets = try #require(guarded.server.node.requestTotals.first { $0.method == "Set" })
         #expect(sets.requests == 3 && sets.errors == [.permissionDenied: 1, .unauthenticated: 2])
     }
 
     @Test func errorsSayWhatIsMissing() throws {
         let list = try AccessList("web read certificate")
-        func message(_ proof: Caller.Proof, _ method: Method) -> String? {
-            Caller(proof, by: list).refusal(of: method, at: "n1")?.description
+        func message(_ method: Method, names: [String] = [], token: TokenDigest? = nil) -> String? {
+            var caller = Caller(certificateNames: names, token: token)
+            caller.lookUp(in: list)
+            return caller.refusal(of: method, at: "n1").description
         }
         #expect(
-            message(.certificate(["web"]), .set)
+            message(.set, names: ["web"])
                 == "PERMISSION_DENIED: kv.Kv.Set needs the permission write, and this caller has read"
         )
         #expect(
-            message(.nothing, .get)
+            message(.get)
                 == "UNAUTHENTICATED: kv.Kv.Get needs the permission read, and the client has sent no token: "
                 + "commands take it from --token-file or SHARDKV_TOKEN"
         )
         #expect(
-            message(.certificate(["x"]), .getStatus)?.hasSuffix("n1 lists no certificate of x: add it to --tokens")
+            message(.getStatus, names: ["x"])?.hasSuffix("n1 lists no certificate of x: add it to --tokens")
                 == true
         )
-        #expect(message(.certificate(["web"]), .get) == nil)
         let token = AccessToken.random()
-        let refusal = try #require(message(.token(token.digest), .get))
+        let refusal = try #require(message(.get, token: token.digest))
         #expect(refusal.hasSuffix("n1 does not know the token: it is revoked, or not yet in --tokens"))
         #expect(!refusal.contains(token.text) && !refusal.contains(token.digest.description))
     }
@@ -204,12 +211,13 @@ struct AccessTests {
     /// As they come by gRPC, from many callers on one connection.
     @Test func callsThatBringTheirProofAreJudgedEachByItsOwn() throws {
         let (reader, operatorToken) = (AccessToken.random(), AccessToken.random())
-        let server = Server()
-        let rules = AccessRules(try AccessList("web read \(reader.digest)\nops administer \(operatorToken.digest)"))
-        let callGuard = TokenGuard(server.handler, rules: rules)
+        let guarded = try GuardedServer("web read \(reader.digest)\nops administer \(operatorToken.digest)")
         func code(_ method: Method, _ token: AccessToken? = nil, names: [String] = []) -> StatusCode? {
-            let token = token.map { Array($0.text.utf8) }
-            return callGuard.refusal(of: method, token: token, connection: 7, names: names)?.code
+            guarded.handler.beginPass()
+            guarded.handler.identified(connection: 7, names: names)
+            guarded.handler.authenticator?.present(token: token.map { Array($0.text.utf8) }, on: 7)
+            let code = guarded.send(method, connection: 7)
+            return Self.isRefused(code) ? code : nil
         }
         #expect(code(.get, reader) == nil)
         #expect(code(.set, reader) == .permissionDenied)
@@ -217,12 +225,80 @@ struct AccessTests {
         for method in [Method.get, .set, .recover, .getStatus] { #expect(code(method) == .unauthenticated) }
         #expect(code(.recover, reader) == .permissionDenied)
         #expect(code(.get, names: ["web"]) == .unauthenticated)
-        rules.replace(with: try AccessList("web read certificate"))
+        guarded.rules.replace(with: try AccessList("web read certificate"))
         #expect(code(.get, names: ["web"]) == nil)
         // What a call shows itself counts for it.
         #expect(code(.get, reader, names: ["web"]) == .unauthenticated)
-        server.handler.identified(connection: 7, names: ["n1"])
+        guarded.handler.identified(connection: 7, names: ["n1"])
         #expect(code(.set) == nil)
+    }
+
+    /// For each method that names keys, a request for each place in which a key can stand.
+    private static func requests(for key: [UInt8], beside own: [UInt8]) -> [Method: [any Message]] {
+        let (get, set, delete) = (GetRequest(key: key), SetRequest(key: key, value: [0x31]), DeleteRequest(key: key))
+        let (increment, touch) = (IncrementRequest(key: key, amount: 1), TouchRequest(key: key, persist: true))
+        let operations: [TransactRequest.Operation] = [
+            .get(get), .set(set), .delete(delete), .increment(increment), .touch(touch),
+        ].map { .init(request: $0) }
+        let first = TransactRequest.Operation(request: .get(GetRequest(key: own)))
+        let checks = [own, key].map { TransactRequest.Check(key: $0, condition: .value([1])) }
+        let transactions = operations.flatMap {
+            [TransactRequest(then: [first, $0]), TransactRequest(then: [first], otherwise: [$0])]
+        }
+        return [
+            .get: [get], .set: [set], .delete: [delete], .increment: [increment], .touch: [touch],
+            .replicateSet: [SetRequest(key: key, call: CallID(client: 1, number: 1, firstOpen: 1, began: 1))],
+            .transact: transactions + [TransactRequest(checks: checks)],
+            .lock: [LockRequest(key: key, owner: [0x31], ttlMilliseconds: 1000)], .scan: [ScanRequest(prefix: key)],
+            .watch: [WatchRequest(key: key), WatchRequest(key: key, isPrefix: true)],
+        ]
+    }
+
+    /// `Method.all` is generated from the .proto files, so a new method is refused, or fails this test.
+    @Test(arguments: [0, FrameFlags.routed])
+    func noMethodTakesALimitedTokenBeyondItsPrefixes(flags: UInt8) throws {
+        let guarded = try GuardedServer("shop read,write certificate prefix=cart: prefix=shop:")
+        guarded.handler.identified(connection: 7, names: ["shop"])
+        guarded.flags = flags
+        let own = Array("shop:1".utf8)
+        for (method, name) in Method.all where !Self.forEverybody.union(Self.forKnownCallers).contains(method) {
+            guard let allowed = Self.requests(for: own, beside: own)[method] else {
+                #expect(Self.isRefused(guarded.send(method, connection: 7)), "\(name)")
+                continue
+            }
+            for request in allowed {
+                #expect(guarded.send([(method, request.encoded())], connection: 7) == [.ok], "\(name)")
+            }
+            for key in ["blog:1", "shop", "", "{shop:1}"] {
+                for request in Self.requests(for: Array(key.utf8), beside: own)[method]! {
+                    #expect(
+                        guarded.send([(method, request.encoded())], connection: 7) == [.permissionDenied],
+                        "\(name) \(key)"
+                    )
+                }
+            }
+        }
+    }
+
+    @Test func aTokenCountsOnlyForTheRequestsBehindIt() throws {
+        let (writer, reader) = (AccessToken.random(), AccessToken.random())
+        let guarded = try GuardedServer("a write \(writer.digest)\nb read \(reader.digest)")
+        let proofs = [writer, reader].map { (Method.authenticate, AuthenticateRequest(token: $0.text).encoded()) }
+        let set = (Method.set, SetRequest(key: [1]).encoded())
+        #expect(
+            guarded.send([set, proofs[0], set, proofs[1], set], connection: 5) == [
+                .unauthenticated, .ok, .ok, .ok, .permissionDenied,
+            ]
+        )
+    }
+
+    @Test func anAdministrativeCallIsLoggedWithItsCaller() throws {
+        let guarded = try GuardedServer("ops administer certificate")
+        guarded.handler.accepted(connection: 7, from: "10.0.0.9")
+        guarded.handler.identified(connection: 7, names: ["ops"])
+        for method in [Method.getStatus, .changeSettings] { _ = guarded.send(method, connection: 7) }
+        let expected = AuditLog.Event(.administrative, name: "ops", host: "10.0.0.9", "kv.Admin.ChangeSettings")
+        #expect(guarded.rules.audit.take(endsPeriod: false) == [expected])
     }
 
     @Test func aNodesCertificateProvesMembership() throws {

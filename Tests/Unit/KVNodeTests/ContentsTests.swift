@@ -53,7 +53,7 @@ import Testing
         }
         let error = #expect(throws: RPCError.self) { try copy() }
         #expect(error?.code == .unauthenticated)
-        server.handler.peers.insert(1)
+        server.handler.access.update(1) { $0.isMember = true }
         #expect(try copy() == [[1]: .live, [2]: .deleted])
         #expect(try copy(since: second) == [[2]: .deleted])
     }

@@ -61,7 +61,7 @@ import Testing
         let honest = (0..<100).map { Array("honest \($0)".utf8) }
         for key in honest { _ = try server.call(SetRequest(key: key, value: key)) }
         var fuzzer = makeFuzzer(seed: seed)
-        send(&fuzzer, to: Method.all.filter { $0.name.hasPrefix("kv.Kv.") }.map(\.method))
+        send(&fuzzer, to: Method.all.filter { !$0.name.hasPrefix("kv.Peer.") }.map(\.method))
 
         for key in honest { #expect(try server.call(GetRequest(key: key)).value == key) }
         for shard in 1...4 {
@@ -78,7 +78,7 @@ import Testing
 extension Server {
     /// From now on the connection is another server's.
     fileprivate func introduce() {
-        precondition(handler.peers.insert(1).inserted, "introduced once")
+        handler.access.update(1) { $0.isMember = true }
     }
 
     fileprivate func key(_ key: [UInt8], isOf shard: Int) -> Bool {

@@ -86,7 +86,7 @@ import Testing
     @Test func repeatedCallsHoldNoMoreThanNewOnes() {
         let replicas = Replicas(memoryLimitBytes: 16 << 20)
         replicas.store([1], [UInt8](repeating: 1, count: 500_000))
-        let touch = TouchRequest(key: [1], withValue: true, view: replicas.view, call: replicas.call())
+        let touch = TouchRequest(key: [1], withValue: true, view: replicas.view, call: replicas.call(), persist: true)
         let held = (0..<100).count { _ in replicas.n1.submit(touch).isWaiting }
         #expect((2..<40).contains(held))
     }

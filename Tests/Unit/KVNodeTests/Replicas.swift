@@ -42,7 +42,7 @@ final class Replicas {
         }
         (n1, n2, n3, self.disks) = (servers[0], servers[1], servers[2], disks)
         for server in servers {
-            server.handler.peers.insert(1)
+            server.handler.access.update(1) { $0.isMember = true }
             // The coordinator publishes once that it has no replicas, and then leaves them to the test.
             server.node.replication.withLock {
                 _ = $0.step(.leave(by: server.now), now: server.now, wall: server.world.wall)

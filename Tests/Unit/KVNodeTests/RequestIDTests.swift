@@ -88,7 +88,7 @@ struct RequestIDTests {
 
     @Test func aWrongClockIsNamed() {
         #expect(send(increment(id(ageMilliseconds: -6000))).error?.reason == .wrongClock)
-        let behind = send(increment(id(ageMilliseconds: 3_600_000))).error
+        let behind = send(increment(id(ageMilliseconds: 600_000))).error
         #expect(behind?.code == .unknown && behind?.message.contains("clock is behind") == true)
         #expect(n1.record([1]) == nil)
     }

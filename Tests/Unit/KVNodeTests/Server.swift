@@ -1,6 +1,7 @@
 import KVCore
 import KVDiskLog
 import KVRegistry
+import KVSecurity
 import KVSharding
 import KVStorage
 import KVWire
@@ -38,7 +39,8 @@ final class Server {
         limits: Limits = Limits(maxKeyBytes: 100, maxValueBytes: 1 << 20),
         memoryLimitBytes: Int = 0,
         durableLog: RecordLog? = nil,
-        ablations: Ablations = []
+        ablations: Ablations = [],
+        rules: AccessRules? = nil
     ) {
         self.limits = limits
         node = Node(
@@ -52,7 +54,7 @@ final class Server {
             log: durableLog,
             environment: world
         )
-        handler = node.makeHandler(answers: world)
+        handler = node.makeHandler(answers: world, rules: rules)
         connection = ServerConnection(limit: node.settings.requestLimit, number: 1)
         let hello = exchange(Preface.bytes)
         precondition(hello.count == 1, "a server says HELLO")
@@ -164,10 +166,11 @@ final class Server {
         return try Response(decoding: frame.payload)
     }
 
-    static func frame(_ method: Method, _ requestID: UInt32, _ payload: [UInt8]) -> [UInt8] {
+    static func frame(_ method: Method, _ requestID: UInt32, _ payload: [UInt8], flags: UInt8 = 0) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: FrameHeader.byteCount)
         let header = FrameHeader(
             type: .request,
+            flags: flags,
             code: method.rawValue,
             requestID: requestID,
             payloadLength: payload.count

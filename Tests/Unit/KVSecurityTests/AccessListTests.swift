@@ -15,11 +15,11 @@ struct AccessListTests {
             ops administer certificate
             """
         )
-        #expect(list.permissions(of: token.digest) == [.read, .write])
-        #expect(list.permissions(of: other.digest) == .read)
-        #expect(list.permissions(of: AccessToken.random().digest) == nil)
-        #expect(list.permissions(ofCertificate: ["x", "ops"]) == .administer)
-        #expect(list.permissions(ofCertificate: ["web"]) == [])
+        #expect(list.grant(of: token.digest)?.permissions == [.read, .write])
+        #expect(list.grant(of: other.digest)?.permissions == .read)
+        #expect(list.grant(of: AccessToken.random().digest)?.permissions == nil)
+        #expect(list.grant(ofCertificate: ["x", "ops"])?.permissions == .administer)
+        #expect(list.grant(ofCertificate: ["web"]) == nil)
     }
 
     @Test func faultsNameTheirLineAndNoSecret() {
@@ -56,5 +56,43 @@ struct AccessListTests {
         let digest = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
         #expect(TokenDigest(of: Array("abc".utf8)).description == digest)
         #expect(TokenDigest(hexadecimal: digest) == TokenDigest(of: Array("abc".utf8)))
+    }
+
+    @Test func prefixesSurviveTheirLine() throws {
+        let entry = try #require(
+            try AccessList.entry("a read certificate prefix=user# prefix=a%20%00%25ü # b", number: 1)
+        )
+        #expect(entry.prefixes.map(\.bytes) == [Array("user#".utf8), Array("a \0%ü".utf8)])
+        #expect(try AccessList.entry(entry.line, number: 1) == entry)
+    }
+
+    @Test(arguments: [
+        "read certificate a:", "read certificate prefix=", "read certificate prefix=%2",
+        "administer certificate prefix=a",
+    ])
+    func aFaultyLimitIsNeverIgnored(line: String) {
+        #expect(throws: AccessList.Fault.self) { try AccessList("web " + line) }
+    }
+
+    @Test func eachNameOfACertificateKeepsItsOwnLimit() throws {
+        let list = try AccessList("all read certificate\nshop write certificate prefix=shop:")
+        let grant = try #require(list.grant(ofCertificate: ["all", "shop"]))
+        #expect(grant.readPrefixes == nil && grant.writePrefixes == [KeyPrefix("shop:")!])
+    }
+
+    @Test func aFloodNeitherFillsTheAuditLogNorHidesAName() {
+        let audit = AccessRules(AccessList()).audit
+        for host in 0..<1000 { audit.note(.init(.denied, name: "noisy", host: "\(host)", "Get")) }
+        audit.note(.init(.denied, name: "quiet", host: "", "Delete"))
+        audit.note(.init(.administrative, name: "ops", host: "", "Recover"))
+        let lines = audit.take(endsPeriod: false)
+        #expect(lines.count == AuditLog.linesPerKind + 1 && lines.last?.name == "ops")
+        #expect(
+            Set(audit.take(endsPeriod: true).map { "\($0.name) \($0.text.prefix(6))" }) == [
+                "noisy 940 mo", "quiet 1 more",
+            ]
+        )
+        for _ in 0..<100 { audit.note(.init(.denied, name: "noisy", host: "1", "Get")) }
+        #expect(audit.take(endsPeriod: false).count == AuditLog.linesPerEvent)
     }
 }

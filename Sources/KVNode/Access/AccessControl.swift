@@ -1,0 +1,168 @@
+import KVSecurity
+import KVWire
+import Synchronization
+
+/// Knows who is behind each connection of one loop, and decides what they may do. It is the only check of permissions:
+/// every request of every port passes `verdict` before it is decoded.
+final class AccessControl: Authenticator {
+    enum Verdict {
+        case allowed
+        /// The caller is limited to prefixes, so `allows` has to pass each key of the request.
+        case limited
+        case denied
+    }
+
+    /// A reference, so that the requests of one connection need no further lookup.
+    private final class Entry {
+        @exclusivity(unchecked) var caller = Caller()
+        @exclusivity(unchecked) var counter: RequestMeter.TokenCounter?
+    }
+
+    /// Nil = clients need no token.
+    private let rules: AccessRules?
+    private let node: String
+    private let meter: RequestMeter
+    /// `Ablation.membership`.
+    private let trustsStrangers: Bool
+    private var list = AccessList()
+    @exclusivity(unchecked) private(set) var revision: UInt64 = 0
+    @exclusivity(unchecked) private var entries: [UInt64: Entry] = [:]
+    @exclusivity(unchecked) private var latest: (connection: UInt64, entry: Entry)?
+    /// Stands for a connection that has ended.
+    private let nobody = Entry()
+
+    init(rules: AccessRules?, node: String, meter: RequestMeter, trustsStrangers: Bool) {
+        self.rules = rules
+        self.node = node
+        self.meter = meter
+        self.trustsStrangers = trustsStrangers
+        if let rules { (revision, list) = (rules.revision, rules.current) }
+    }
+
+    // MARK: Callers
+
+    func caller(_ connection: UInt64) -> Caller { entry(connection).caller }
+    func isMember(_ connection: UInt64) -> Bool { entry(connection).caller.isMember }
+    func isKnown(_ connection: UInt64) -> Bool { isMember(connection) || entry(connection).caller.grant != nil }
+
+    /// Notes what has become known of a connection.
+    func update(_ connection: UInt64, _ change: (inout Caller) -> Void) {
+        let entry = entries[connection] ?? Entry()
+        entries[connection] = entry
+        change(&entry.caller)
+        entry.caller.lookUp(in: list)
+        entry.counter = entry.caller.grant.map { meter.counter(ofToken: $0.name) }
+    }
+
+    func present(token: [UInt8]?, on connection: UInt64) {
+        update(connection) { $0.token = token.map(TokenDigest.init(of:)) }
+    }
+
+    /// A server that needs no token accepts every token.
+    func authenticate(_ request: AuthenticateRequest, on connection: UInt64) throws(RPCError) {
+        guard rules != nil else { return }
+        present(token: Array(request.token.utf8), on: connection)
+        if caller(connection).grant != nil { return }
+        throw audited(RPCError(.unauthenticated, caller(connection).missingProof(at: node)), on: connection)
+    }
+
+    func forget(_ connection: UInt64) { (entries[connection], latest) = (nil, nil) }
+
+    /// Applies a changed access list to the open connections.
+    /// - Returns: whether it has changed.
+    func followRules() -> Bool {
+        guard let rules, revision != rules.revision else { return false }
+        (revision, list) = (rules.revision, rules.current)
+        for connection in Array(entries.keys) { update(connection) { _ in } }
+        return true
+    }
+
+    @inline(__always)
+    private func entry(_ connection: UInt64) -> Entry {
+        if let latest, latest.connection == connection { return latest.entry }
+        guard let entry = entries[connection] else { return nobody }
+        latest = (connection, entry)
+        return entry
+    }
+
+    // MARK: Decisions
+
+    func verdict(on method: Method, of connection: UInt64) -> Verdict {
+        let entry = entry(connection)
+        if entry.caller.isMember { return .allowed }
+        guard rules != nil else { return method.isForMembers && !trustsStrangers ? .denied : .allowed }
+        switch method.need {
+        case .nothing: return .allowed
+        case .membership: return .denied
+        case .anyPermission: return entry.caller.grant == nil ? .denied : .allowed
+        case .permission(let permission):
+            guard entry.caller.grant?.permissions.contains(permission) == true else { return .denied }
+            if prefixes(of: entry, for: permission) == nil { return .allowed }
+            return method.namesItsKeys ? .limited : .denied
+        }
+    }
+
+    /// Whether a caller with the verdict `limited` may use a key, and so all keys that begin with it.
+    func allows(_ key: UnsafeRawBufferPointer, to permission: Permissions, on connection: UInt64) -> Bool {
+        prefixes(of: entry(connection), for: permission)?.contains { key.begins(with: $0.bytes) } ?? false
+    }
+
+    /// The whole check of a request off the hot path. An administrative call goes to the audit log.
+    func admit(_ request: RequestFrame) throws(RPCError) {
+        let (method, connection) = (request.method, request.connection)
+        switch verdict(on: method, of: connection) {
+        case .denied: throw denial(of: method, on: connection)
+        case .limited:
+            let prefix: [UInt8] =
+                switch method {
+                case .scan: try ScanRequest(decoding: request.payload).prefix
+                case .watch: try WatchRequest(decoding: request.payload).key
+                default: []
+                }
+            guard prefix.withUnsafeBytes({ allows($0, to: .read, on: connection) }) else {
+                throw denial(of: method, on: connection)
+            }
+        case .allowed:
+            guard let rules, method.need == .permission(.administer) || method == .raiseVersions else { return }
+            let caller = caller(connection)
+            rules.audit.note(.init(.administrative, name: caller.name, host: caller.host, method.name))
+        }
+    }
+
+    @inline(__always)
+    private func prefixes(of entry: Entry, for permission: Permissions) -> [KeyPrefix]? {
+        if permission == .read { return entry.caller.grant?.readPrefixes }
+        return permission == .write ? entry.caller.grant?.writePrefixes : nil
+    }
+
+    // MARK: Records
+
+    /// Counts a request for its token's metric.
+    func count(on connection: UInt64) { entry(connection).counter?.requests.add(1, ordering: .relaxed) }
+
+    /// The error for a request that is not allowed. It also goes to the audit log.
+    func denial(of method: Method, on connection: UInt64) -> RPCError {
+        guard rules != nil, method.need != .membership else { return denial(ofStranger: connection, method.name) }
+        return audited(caller(connection).refusal(of: method, at: node), on: connection)
+    }
+
+    /// The same for a call that only members of the cluster may make.
+    func denial(ofStranger connection: UInt64, _ call: String) -> RPCError {
+        let message = "only servers of the cluster may call \(call), after Introduce"
+        return audited(RPCError(.unauthenticated, message), on: connection)
+    }
+
+    func refuse(_ method: Method, on connection: UInt64) -> RPCError {
+        let error = denial(of: method, on: connection)
+        meter.count(method)
+        meter.fail(method, error.code)
+        return error
+    }
+
+    func audited(_ error: RPCError, on connection: UInt64) -> RPCError {
+        let caller = caller(connection)
+        let kind: AuditLog.Kind = caller.grant == nil ? .unauthenticated : .denied
+        rules?.audit.note(.init(kind, name: caller.name, host: caller.host, error.message))
+        return error
+    }
+}

@@ -1,0 +1,69 @@
+internal import Synchronization
+
+/// Collects administrative and refused calls for the server's log, at a bounded rate.
+///
+/// Each kind has a quota of its own for a period, so a flood of strangers cannot hide what a token has done. Calls
+/// beyond a quota are counted, and reported for each name when the period ends.
+package final class AuditLog: Sendable {
+    package enum Kind: Sendable, Hashable {
+        case administrative
+        /// A known caller lacks a permission.
+        case denied
+        /// The caller is not known.
+        case unauthenticated
+    }
+
+    /// It has no keys and no tokens, because those are secrets.
+    package struct Event: Sendable, Hashable {
+        package let kind: Kind
+        /// The caller's name in the access list, or what else it is.
+        package let name: String
+        /// The caller's address; empty in a summary.
+        package let host: String
+        package let text: String
+
+        package init(_ kind: Kind, name: String, host: String, _ text: String) {
+            self.kind = kind
+            self.name = name
+            self.host = host
+            self.text = text
+        }
+    }
+
+    /// The most lines in a period: for one kind, and for equal events.
+    package static let (linesPerKind, linesPerEvent) = (60, 5)
+
+    private struct State {
+        var pending: [Event] = []
+        var linesByKind: [Kind: Int] = [:]
+        var linesByEvent: [Event: Int] = [:]
+        /// By name. The access list bounds their number.
+        var omitted: [Kind: [String: Int]] = [:]
+    }
+
+    private let state = Mutex(State())
+
+    package func note(_ event: Event) {
+        state.withLock { state in
+            guard state.linesByKind[event.kind, default: 0] < Self.linesPerKind,
+                state.linesByEvent[event, default: 0] < Self.linesPerEvent
+            else { return state.omitted[event.kind, default: [:]][event.name, default: 0] += 1 }
+            state.linesByKind[event.kind, default: 0] += 1
+            state.linesByEvent[event, default: 0] += 1
+            state.pending.append(event)
+        }
+    }
+
+    /// The events since the last call.
+    /// - Parameter endsPeriod: also sums up the omitted events, and renews the quotas.
+    package func take(endsPeriod: Bool) -> [Event] {
+        state.withLock { state in
+            guard endsPeriod else { return exchange(&state.pending, with: []) }
+            let ended = exchange(&state, with: State())
+            return ended.pending
+                + ended.omitted.flatMap { kind, counts in
+                    counts.map { Event(kind, name: $0, host: "", "\($1) more that are not logged one by one") }
+                }
+        }
+    }
+}
