@@ -21,7 +21,12 @@ trap 'rm -rf "$output"' EXIT
 protoc-c --proto_path=proto --c_out="$output" {kv,admin,peer}.proto
 protoc-c --proto_path=proto/grpc --c_out="$output" standard.proto
 protoc-c --proto_path=proto/grpc/health/v1 --c_out="$output" health.proto
-protoc --proto_path=proto --descriptor_set_out="$output/services.protoset" {kv,admin}.proto grpc/health/v1/health.proto
+mkdir -p "$output/grpc/reflection/v1alpha"
+sed 's/reflection\.v1;/reflection.v1alpha;/' proto/grpc/reflection/v1/reflection.proto \
+    >"$output/grpc/reflection/v1alpha/reflection.proto"
+protoc -I proto -I proto/grpc -I "$output" --include_imports --descriptor_set_out="$output/services.protoset" \
+    {kv,admin}.proto grpc/health/v1/health.proto grpc/reflection/v1{,alpha}/reflection.proto \
+    google/rpc/error_details.proto
 python3 scripts/generate-swift.py "$output" proto/{kv,admin,peer}.proto
 
 for file in Sources/CKeyValueProto/{include/{kv,admin,peer}.pb-c.h,{kv,admin,peer}.pb-c.c} \

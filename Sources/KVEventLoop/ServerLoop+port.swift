@@ -93,7 +93,10 @@ extension ServerLoop {
         deliverOutput(to: session)
         // Behind unsent bytes, the session is asked when the socket has room again.
         if connection.pointee.output.isEmpty {
+            let wasIdle = !connection.pointee.hasSessionWork
             connection.pointee.hasSessionWork = session.write(to: output, limit: configuration.outputLimitBytes)
+            // An idle session may make a request by itself, as a stream does. That one has not waited since the last read.
+            if wasIdle, connection.pointee.hasSessionWork { connection.pointee.readAt = clock.busy }
             if session.isOver { dropSession(of: connection) }
             guard sendOutput(connection) else { return }
         }

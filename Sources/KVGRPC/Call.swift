@@ -86,11 +86,19 @@ final class Call {
     }
 
     /// Adds a message to the output.
-    func respond(_ message: UnsafeRawBufferPointer) {
+    func respond(_ message: UnsafeRawBufferPointer) { Self.append(message, to: &output) }
+
+    /// Puts another message in the place of the request.
+    func replaceRequest(with message: UnsafeRawBufferPointer) {
+        input.clear()
+        Self.append(message, to: &input)
+    }
+
+    private static func append(_ message: UnsafeRawBufferPointer, to queue: inout ByteQueue) {
         var prefix = (UInt8(0), UInt32(message.count).bigEndian)
-        output.reserve(output.count + Self.prefixBytes + message.count)
-        withUnsafeBytes(of: &prefix.0) { output.append($0) }
-        withUnsafeBytes(of: &prefix.1) { output.append($0) }
-        output.append(message)
+        queue.reserve(queue.count + prefixBytes + message.count)
+        withUnsafeBytes(of: &prefix.0) { queue.append($0) }
+        withUnsafeBytes(of: &prefix.1) { queue.append($0) }
+        queue.append(message)
     }
 }

@@ -4,15 +4,21 @@ internal import KVWire
 enum Endpoint: Hashable {
     /// A method of `kv.Kv` or `kv.Admin`.
     case store(Method)
+    /// `kv.Kv.WatchStream`: the port repeats a Watch with the cursor of each answer.
+    case watchStream
     case healthCheck
     case healthWatch
     case reflection
 
     /// The services by their full names.
-    static let services = ["kv.Kv", "kv.Admin", "grpc.health.v1.Health"]
+    static let services = [
+        "kv.Kv", "kv.Admin", "grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection",
+        "grpc.reflection.v1alpha.ServerReflection",
+    ]
 
     private static let byPath: [String: Endpoint] = {
         var paths: [String: Endpoint] = [
+            "/kv.Kv/WatchStream": .watchStream,
             "/grpc.health.v1.Health/Check": .healthCheck,
             "/grpc.health.v1.Health/Watch": .healthWatch,
             "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": .reflection,
@@ -31,8 +37,17 @@ enum Endpoint: Hashable {
         self = endpoint
     }
 
+    /// What the handler gets for it; nil = the port answers it.
+    var method: Method? {
+        switch self {
+        case .store(let method): method
+        case .watchStream: .watch
+        case .healthCheck, .healthWatch, .reflection: nil
+        }
+    }
+
     /// What a call may hold of its request at a time.
     func maxRequestBytes(_ maxPayloadBytes: Int) -> Int {
-        if case .store = self { maxPayloadBytes } else { 16 << 10 }
+        method == nil ? 16 << 10 : maxPayloadBytes
     }
 }

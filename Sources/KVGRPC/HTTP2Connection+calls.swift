@@ -31,7 +31,7 @@ extension HTTP2Connection {
     func removeRequests(_ count: Int) {
         for call in ready[..<count] {
             call.isReady = false
-            consume(call, call.input.count)
+            if call.endpoint != .watchStream { consume(call, call.input.count) }
         }
         ready.removeFirst(count)
     }
@@ -42,7 +42,11 @@ extension HTTP2Connection {
             rest = UnsafeRawBufferPointer(rebasing: rest[(FrameHeader.byteCount + payload.count)...])
             guard let call = calls[Int32(bitPattern: header.requestID)] else { continue }
             guard header.code != 0 else {
-                respond(call, payload, isLast: true)
+                if call.endpoint == .watchStream {
+                    continueWatch(call, after: payload)
+                } else {
+                    respond(call, payload, isLast: true)
+                }
                 continue
             }
             var error = RPCError(header: header, payload: payload)
@@ -54,9 +58,24 @@ extension HTTP2Connection {
         }
     }
 
+    /// Sends one answer of a WatchStream, and gives the call's request that answer's cursor.
+    private func continueWatch(_ call: Call, after payload: UnsafeRawBufferPointer) {
+        guard let message = call.onlyMessage, var request = try? WatchRequest(decoding: message),
+            let answer = try? WatchResponse(decoding: payload)
+        else { return fail(call, RPCError(.internal, "the watch cannot go on: open it again with the last cursor")) }
+        request.cursor = answer.cursor
+        let held = call.heldBytes
+        request.encoded().withUnsafeBytes(call.replaceRequest)
+        heldBytes += call.heldBytes - held
+        respond(call, payload, isLast: answer.beginAgain)
+        guard isDraining else { return }
+        let advice = "the server is shutting down: go on at another node, with the last cursor"
+        fail(call, RPCError(.unavailable, advice, reason: .draining))
+    }
+
     /// Nil = the call is not for the handler.
     private func request(of call: Call, now: MonotonicTime) -> RequestFrame? {
-        guard case .store(let method) = call.endpoint, call.ending == nil, call.deadline > now,
+        guard let method = call.endpoint?.method, call.ending == nil, call.deadline > now,
             !call.isNextMessageCompressed, let message = call.onlyMessage
         else { return nil }
         var request = RequestFrame(
@@ -67,6 +86,8 @@ extension HTTP2Connection {
             connection: number
         )
         request.isRouted = true
+        // With a timeout, a stream would get ever shorter waits as its deadline comes near.
+        if call.endpoint == .watchStream { request.timeoutMilliseconds = 0 }
         return request
     }
 
@@ -77,7 +98,7 @@ extension HTTP2Connection {
         guard let message = call.onlyMessage else {
             return fail(call, RPCError(.invalidArgument, "the request is not one whole message"))
         }
-        if case .store = endpoint {
+        if endpoint.method != nil {
             fail(call, RPCError(.deadlineExceeded, "the deadline passed before the call was executed"))
         } else {
             answerHealth(message, call)

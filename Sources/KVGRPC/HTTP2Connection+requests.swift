@@ -78,12 +78,13 @@ extension HTTP2Connection {
             return fail(call, RPCError(.unimplemented, "this server knows no such method"))
         }
         // Health and reflection tell nothing that is secret, and Kubernetes asks for health without TLS.
-        guard case .store(let method) = endpoint else { return }
+        guard let method = endpoint.method else { return }
         if needsTLS {
             let message = "the server speaks TLS at this port: make a secure channel to it"
             return fail(call, RPCError(.invalidArgument, message))
         }
         if !call.hasOwnDeadline, method == .watch || method == .lock { call.deadline += GRPCTimeout.waitMilliseconds }
+        if !call.hasOwnDeadline, endpoint == .watchStream { call.deadline = .max }
         guard let authenticator else { return }
         // The handler would refuse a stranger's request too, but only after it has taken memory here.
         presentToken(of: call)

@@ -79,6 +79,8 @@ extension HTTP2Connection {
         guard call.output.isEmpty else { return count }
         switch call.ending {
         case nil:
+            // A stream asks for more changes only when its client has taken the last ones.
+            if count > 0, call.endpoint == .watchStream { makeReady(call) }
             if count > 0 { return count }
             call.isWaitingForOutput = true
             return Int(NGHTTP2_ERR_DEFERRED.rawValue)

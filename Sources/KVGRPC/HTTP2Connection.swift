@@ -84,7 +84,7 @@ final class HTTP2Connection: PortSession {
 
     var isOver: Bool { isBroken || nghttp2_session_want_read(session) == 0 && nghttp2_session_want_write(session) == 0 }
 
-    var hasOpenCalls: Bool { calls.values.contains { if case .store = $0.endpoint { true } else { false } } }
+    var hasOpenCalls: Bool { calls.values.contains { $0.endpoint?.method != nil } }
 
     func takeProgress() -> Bool { exchange(&hasMoved, with: false) }
 

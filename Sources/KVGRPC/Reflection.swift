@@ -13,7 +13,7 @@ enum Reflection {
         var descriptor: [UInt8]
     }
 
-    /// kv.proto and health.proto, from the set that `scripts/generate-proto.sh` makes.
+    /// The files of the set that `scripts/generate-proto.sh` makes.
     private static let files: [File] = PackageResources.services_protoset.withUnsafeBytes { bytes in
         unpack(bytes, by: standard__files__unpack) { set in
             UnsafeBufferPointer(start: set.file, count: set.n_file).compactMap { file in
@@ -76,7 +76,7 @@ enum Reflection {
             let error = builder.make(standard__status__init)
             error.pointee.code = Int32(StatusCode.notFound.rawValue)
             error.pointee.message = builder.text(
-                "this server describes kv.proto and health.proto, and knows no '\(name)'"
+                "this server knows no file or symbol '\(name)'"
             )
             answer.pointee.error_response = error
         }
