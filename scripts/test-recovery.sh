@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Crashes, power cuts and failed disks of real servers, each with a schedule that has once lost data or stopped a shard.
+# Also `shardkv top` and the limits of tokens, which need a loaded cluster too.
 #
 #   scripts/test-recovery.sh [--short] [OPTION OF PYTEST…]
 #

@@ -367,6 +367,120 @@ void   kv__shard_status__free_unpacked
   assert(message->base.descriptor == &kv__shard_status__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__get_top_request__init
+                     (Kv__GetTopRequest         *message)
+{
+  static const Kv__GetTopRequest init_value = KV__GET_TOP_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__get_top_request__get_packed_size
+                     (const Kv__GetTopRequest *message)
+{
+  assert(message->base.descriptor == &kv__get_top_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__get_top_request__pack
+                     (const Kv__GetTopRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__get_top_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__get_top_request__pack_to_buffer
+                     (const Kv__GetTopRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__get_top_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__GetTopRequest *
+       kv__get_top_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__GetTopRequest *)
+     protobuf_c_message_unpack (&kv__get_top_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__get_top_request__free_unpacked
+                     (Kv__GetTopRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__get_top_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__get_top_response__key__init
+                     (Kv__GetTopResponse__Key         *message)
+{
+  static const Kv__GetTopResponse__Key init_value = KV__GET_TOP_RESPONSE__KEY__INIT;
+  *message = init_value;
+}
+void   kv__get_top_response__client__init
+                     (Kv__GetTopResponse__Client         *message)
+{
+  static const Kv__GetTopResponse__Client init_value = KV__GET_TOP_RESPONSE__CLIENT__INIT;
+  *message = init_value;
+}
+void   kv__get_top_response__prefix__init
+                     (Kv__GetTopResponse__Prefix         *message)
+{
+  static const Kv__GetTopResponse__Prefix init_value = KV__GET_TOP_RESPONSE__PREFIX__INIT;
+  *message = init_value;
+}
+void   kv__get_top_response__slow_request__init
+                     (Kv__GetTopResponse__SlowRequest         *message)
+{
+  static const Kv__GetTopResponse__SlowRequest init_value = KV__GET_TOP_RESPONSE__SLOW_REQUEST__INIT;
+  *message = init_value;
+}
+void   kv__get_top_response__init
+                     (Kv__GetTopResponse         *message)
+{
+  static const Kv__GetTopResponse init_value = KV__GET_TOP_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__get_top_response__get_packed_size
+                     (const Kv__GetTopResponse *message)
+{
+  assert(message->base.descriptor == &kv__get_top_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__get_top_response__pack
+                     (const Kv__GetTopResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__get_top_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__get_top_response__pack_to_buffer
+                     (const Kv__GetTopResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__get_top_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__GetTopResponse *
+       kv__get_top_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__GetTopResponse *)
+     protobuf_c_message_unpack (&kv__get_top_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__get_top_response__free_unpacked
+                     (Kv__GetTopResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__get_top_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__settings__init
                      (Kv__Settings         *message)
 {
@@ -1687,6 +1801,455 @@ const ProtobufCMessageDescriptor kv__shard_status__descriptor =
   (ProtobufCMessageInit) kv__shard_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor kv__get_top_request__field_descriptors[1] =
+{
+  {
+    "node",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopRequest, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_top_request__field_indices_by_name[] = {
+  0,   /* field[0] = node */
+};
+static const ProtobufCIntRange kv__get_top_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor kv__get_top_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetTopRequest",
+  "GetTopRequest",
+  "Kv__GetTopRequest",
+  "kv",
+  sizeof(Kv__GetTopRequest),
+  1,
+  kv__get_top_request__field_descriptors,
+  kv__get_top_request__field_indices_by_name,
+  1,  kv__get_top_request__number_ranges,
+  (ProtobufCMessageInit) kv__get_top_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_top_response__key__field_descriptors[4] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__Key, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "hash",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__Key, hash),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "requests_per_second",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_DOUBLE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__Key, requests_per_second),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "writes_per_second",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_DOUBLE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__Key, writes_per_second),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_top_response__key__field_indices_by_name[] = {
+  1,   /* field[1] = hash */
+  0,   /* field[0] = key */
+  2,   /* field[2] = requests_per_second */
+  3,   /* field[3] = writes_per_second */
+};
+static const ProtobufCIntRange kv__get_top_response__key__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__get_top_response__key__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetTopResponse.Key",
+  "Key",
+  "Kv__GetTopResponse__Key",
+  "kv",
+  sizeof(Kv__GetTopResponse__Key),
+  4,
+  kv__get_top_response__key__field_descriptors,
+  kv__get_top_response__key__field_indices_by_name,
+  1,  kv__get_top_response__key__number_ranges,
+  (ProtobufCMessageInit) kv__get_top_response__key__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_top_response__client__field_descriptors[3] =
+{
+  {
+    "token",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__Client, token),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "address",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__Client, address),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "requests_per_second",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_DOUBLE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__Client, requests_per_second),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_top_response__client__field_indices_by_name[] = {
+  1,   /* field[1] = address */
+  2,   /* field[2] = requests_per_second */
+  0,   /* field[0] = token */
+};
+static const ProtobufCIntRange kv__get_top_response__client__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__get_top_response__client__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetTopResponse.Client",
+  "Client",
+  "Kv__GetTopResponse__Client",
+  "kv",
+  sizeof(Kv__GetTopResponse__Client),
+  3,
+  kv__get_top_response__client__field_descriptors,
+  kv__get_top_response__client__field_indices_by_name,
+  1,  kv__get_top_response__client__number_ranges,
+  (ProtobufCMessageInit) kv__get_top_response__client__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_top_response__prefix__field_descriptors[2] =
+{
+  {
+    "prefix",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__Prefix, prefix),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__Prefix, bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_top_response__prefix__field_indices_by_name[] = {
+  1,   /* field[1] = bytes */
+  0,   /* field[0] = prefix */
+};
+static const ProtobufCIntRange kv__get_top_response__prefix__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__get_top_response__prefix__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetTopResponse.Prefix",
+  "Prefix",
+  "Kv__GetTopResponse__Prefix",
+  "kv",
+  sizeof(Kv__GetTopResponse__Prefix),
+  2,
+  kv__get_top_response__prefix__field_descriptors,
+  kv__get_top_response__prefix__field_indices_by_name,
+  1,  kv__get_top_response__prefix__number_ranges,
+  (ProtobufCMessageInit) kv__get_top_response__prefix__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_top_response__slow_request__field_descriptors[7] =
+{
+  {
+    "method",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__SlowRequest, method),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "key",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__SlowRequest, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "token",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__SlowRequest, token),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "address",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__SlowRequest, address),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "age_ms",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__SlowRequest, age_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "duration_ms",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__SlowRequest, duration_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "waited_for",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__SlowRequest, waited_for),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_top_response__slow_request__field_indices_by_name[] = {
+  3,   /* field[3] = address */
+  4,   /* field[4] = age_ms */
+  5,   /* field[5] = duration_ms */
+  1,   /* field[1] = key */
+  0,   /* field[0] = method */
+  2,   /* field[2] = token */
+  6,   /* field[6] = waited_for */
+};
+static const ProtobufCIntRange kv__get_top_response__slow_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor kv__get_top_response__slow_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetTopResponse.SlowRequest",
+  "SlowRequest",
+  "Kv__GetTopResponse__SlowRequest",
+  "kv",
+  sizeof(Kv__GetTopResponse__SlowRequest),
+  7,
+  kv__get_top_response__slow_request__field_descriptors,
+  kv__get_top_response__slow_request__field_indices_by_name,
+  1,  kv__get_top_response__slow_request__number_ranges,
+  (ProtobufCMessageInit) kv__get_top_response__slow_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_top_response__field_descriptors[6] =
+{
+  {
+    "requests_per_second",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_DOUBLE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse, requests_per_second),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "keys",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetTopResponse, n_keys),
+    offsetof(Kv__GetTopResponse, keys),
+    &kv__get_top_response__key__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "clients",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetTopResponse, n_clients),
+    offsetof(Kv__GetTopResponse, clients),
+    &kv__get_top_response__client__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "record_bytes",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse, record_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "prefixes",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetTopResponse, n_prefixes),
+    offsetof(Kv__GetTopResponse, prefixes),
+    &kv__get_top_response__prefix__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "slow_requests",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetTopResponse, n_slow_requests),
+    offsetof(Kv__GetTopResponse, slow_requests),
+    &kv__get_top_response__slow_request__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_top_response__field_indices_by_name[] = {
+  2,   /* field[2] = clients */
+  1,   /* field[1] = keys */
+  4,   /* field[4] = prefixes */
+  3,   /* field[3] = record_bytes */
+  0,   /* field[0] = requests_per_second */
+  5,   /* field[5] = slow_requests */
+};
+static const ProtobufCIntRange kv__get_top_response__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetTopResponse",
+  "GetTopResponse",
+  "Kv__GetTopResponse",
+  "kv",
+  sizeof(Kv__GetTopResponse),
+  6,
+  kv__get_top_response__field_descriptors,
+  kv__get_top_response__field_indices_by_name,
+  1,  kv__get_top_response__number_ranges,
+  (ProtobufCMessageInit) kv__get_top_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor kv__settings__field_descriptors[4] =
 {
   {
@@ -2085,16 +2648,18 @@ const ProtobufCEnumDescriptor kv__shard_state__descriptor =
   kv__shard_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor kv__admin__method_descriptors[4] =
+static const ProtobufCMethodDescriptor kv__admin__method_descriptors[5] =
 {
   { "GetStatus", &kv__get_status_request__descriptor, &kv__get_status_response__descriptor },
   { "Recover", &kv__recover_request__descriptor, &kv__recover_response__descriptor },
   { "RaiseVersions", &kv__raise_versions_request__descriptor, &kv__raise_versions_response__descriptor },
   { "ChangeSettings", &kv__change_settings_request__descriptor, &kv__settings__descriptor },
+  { "GetTop", &kv__get_top_request__descriptor, &kv__get_top_response__descriptor },
 };
 const unsigned kv__admin__method_indices_by_name[] = {
   3,        /* ChangeSettings */
   0,        /* GetStatus */
+  4,        /* GetTop */
   2,        /* RaiseVersions */
   1         /* Recover */
 };
@@ -2105,7 +2670,7 @@ const ProtobufCServiceDescriptor kv__admin__descriptor =
   "Admin",
   "Kv__Admin",
   "kv",
-  4,
+  5,
   kv__admin__method_descriptors,
   kv__admin__method_indices_by_name
 };
@@ -2140,6 +2705,14 @@ void kv__admin__change_settings(ProtobufCService *service,
 {
   assert(service->descriptor == &kv__admin__descriptor);
   service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__admin__get_top(ProtobufCService *service,
+                        const Kv__GetTopRequest *input,
+                        Kv__GetTopResponse_Closure closure,
+                        void *closure_data)
+{
+  assert(service->descriptor == &kv__admin__descriptor);
+  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__admin__init (Kv__Admin_Service *service,
                       Kv__Admin_ServiceDestroy destroy)

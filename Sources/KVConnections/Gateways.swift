@@ -20,6 +20,7 @@ package protocol RelayedRequest: RequestMessage {
 }
 
 extension GetStatusRequest: RelayedRequest { package mutating func address(to name: String) { node = name } }
+extension GetTopRequest: RelayedRequest { package mutating func address(to name: String) { node = name } }
 extension RecoverRequest: RelayedRequest { package mutating func address(to name: String) { recipient = name } }
 
 extension RequestMessage {

@@ -95,7 +95,7 @@ extension ServerLoop {
         if connection.pointee.output.isEmpty {
             let wasIdle = !connection.pointee.hasSessionWork
             connection.pointee.hasSessionWork = session.write(to: output, limit: configuration.outputLimitBytes)
-            // An idle session may make a request by itself, as a stream does. That one has not waited since the last read.
+            // A stream's next request comes from the session itself, and has not waited since the last read.
             if wasIdle, connection.pointee.hasSessionWork { connection.pointee.readAt = clock.busy }
             if session.isOver { dropSession(of: connection) }
             guard sendOutput(connection) else { return }

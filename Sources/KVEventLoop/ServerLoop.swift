@@ -39,6 +39,7 @@ struct ServerLoop: ~Copyable {
     var nextDeadlineCheck = LoopTime.max
     /// When the pass read its first requests; `.zero` = it has not yet.
     var firstReadAt = MonotonicTime.zero
+    private var passEndedAt = MonotonicTime.zero
     /// The pass has lasted for more than a millisecond, or less while late answers wait for its end. It ends, and
     /// another one takes the events that are left.
     var isOverdue = false
@@ -118,6 +119,7 @@ struct ServerLoop: ~Copyable {
         var accessRevision = handler.accessRevision
 
         while true {
+            let lastPassStart = clock.passStart
             if nextEvent == eventCount {
                 let busy = waitingCount > 0 ? clock.busyNow : nil
                 eventCount = mailbox.epoll.wait(
@@ -130,6 +132,12 @@ struct ServerLoop: ~Copyable {
                 handler.beginPass()
             } else {
                 clock.beginPass()
+            }
+            if case let gap = clock.passStart.milliseconds(since: lastPassStart), gap >= LoadShedder.targetMilliseconds
+            {
+                // Unless the loop has slept in between, the last pass took that long.
+                let hasSlept = extraPolls == 0 && nextEvent == 0 && clock.now > passEndedAt + 1
+                if !hasSlept { handler.loopWasBusy(milliseconds: gap) }
             }
             firstReadAt = .zero
             isOverdue = false
@@ -177,7 +185,8 @@ struct ServerLoop: ~Copyable {
     private mutating func endPass(_ handler: some RequestHandler) -> Int {
         dialer.completeFailed(now: clock.passStart)
         mailbox.wantsPass = false
-        let pause = handler.endPass(now: clock.now)
+        passEndedAt = clock.now
+        let pause = handler.endPass(now: passEndedAt)
         dialer.flush()
         if mailbox.hasLateAnswers || !mailbox.lateFrames.runs.isEmpty { sendLateAnswers() }
         return max(0, pause)

@@ -21,6 +21,7 @@ struct LinkMonitor: Sendable {
         var isCopying = false
         var memoryPercent = 0
         var hasCrowdedCalls = false
+        var flushMilliseconds = 0
     }
 
     /// What a node has measured of its requests to the others.
@@ -266,7 +267,8 @@ struct LinkMonitor: Sendable {
             diskFails: answer.diskFails,
             isCopying: answer.isCopying,
             memoryPercent: answer.memoryPercent,
-            hasCrowdedCalls: answer.callsCrowded
+            hasCrowdedCalls: answer.callsCrowded,
+            flushMilliseconds: answer.flushMilliseconds
         )
 
         let hasLearned = news.isNewProcess || !answer.views.isEmpty

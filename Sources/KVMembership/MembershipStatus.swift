@@ -69,6 +69,9 @@ package struct MembershipStatus: Sendable {
         links.calledNodes.contains { links.capacity(of: $0).hasCrowdedCalls && links.isInContact($0) }
     }
 
+    /// How long another node's disk has lately taken to flush durable writes.
+    package func flushMilliseconds(of node: String) -> Int { links.capacity(of: node).flushMilliseconds }
+
     /// How far its wall clock is ahead of this node's, in milliseconds; nil = it has never answered.
     package func clockAhead(of node: String) -> Int64? { links.clockAhead(of: node) }
 

@@ -74,6 +74,11 @@ struct ColdMethod: Sendable {
             if try handler.relay(request, frame, to: request.node, now: now) { return nil }
             return StatusAnswer(handler, frame.requestID, request)
         },
+        "kv.Admin.GetTop": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+            let request = try GetTopRequest(decoding: frame.payload)
+            if try handler.relay(request, frame, to: request.node, now: now) { return nil }
+            return TopAnswer(handler, frame.requestID, now: now)
+        },
         "kv.Kv.GetShardMap": unary { (handler, request: GetShardMapRequest, now) throws(RPCError) in
             try handler.node.shardMap(request)
         },

@@ -12,6 +12,7 @@ extension NodeHandler {
 
     package func maintain(now: MonotonicTime) -> Int {
         let isReleased = node.reclamation.release(budget: Self.releaseBudget)
+        observer.maintain(now: now)
         if now >= trimAt {
             held.pointee.trim()
             trimAt = now + Housekeeping.period

@@ -24,6 +24,8 @@ final class NodeInfo: Sendable {
     let readiness = Mutex(ReadinessHistory())
     let load: Mutex<LoadHistory>
     private let meters = Mutex<[RequestMeter]>([])
+    let slowLog = SlowLog()
+    private let samples = Mutex<[RequestSamples]>([])
     /// The map that a client got last, and its epoch.
     private let mapJSON = Mutex<(epoch: UInt64, text: [UInt8])>((0, []))
 
@@ -45,6 +47,19 @@ final class NodeInfo: Sendable {
 
     var requestsByToken: [String: Int] {
         meters.withLock(\.self).reduce(into: [:]) { $0.merge($1.requestsByToken, uniquingKeysWith: +) }
+    }
+
+    /// Makes the samples of one thread. `reportRequests` includes them.
+    func makeSamples() -> RequestSamples {
+        let new = RequestSamples()
+        samples.withLock { $0.append(new) }
+        return new
+    }
+
+    /// With several threads, a key or a client may get several rows.
+    func reportRequests(in top: inout GetTopResponse, now: MonotonicTime) {
+        for loop in samples.withLock(\.self) { loop.report(in: &top, now: now) }
+        top.slowRequests = slowLog.requests(now: now)
     }
 
     /// Encodes each map only once, because a large one takes long.

@@ -1,4 +1,4 @@
-/// Lets a port say who is calling, where its protocol has no Authenticate request. It allows nothing: the handler checks
+/// Lets a port say who is calling, in the place of an Authenticate request. It allows nothing: the handler checks
 /// each request itself, so the callers of a port that never uses it are refused. Owned by one thread.
 package protocol Authenticator: AnyObject {
     /// Sets the token for the connection's next requests.

@@ -17,7 +17,7 @@ public struct Method: Sendable, Hashable, RawRepresentable {
 
     @usableFromInline var mayTakeLong: Bool {
         switch self {
-        case .getShardContents, .getStatus, .getShardMap, .recover, .gather, .scan, .getPositions: true
+        case .getShardContents, .getStatus, .getShardMap, .recover, .gather, .scan, .getPositions, .getTop: true
         default: false
         }
     }

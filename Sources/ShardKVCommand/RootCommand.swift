@@ -31,7 +31,7 @@ struct RootCommand: AsyncParsableCommand {
             ContentsCommand.self,
             StatusCommand.self, ExplainCommand.self, RecoverCommand.self, StressCommand.self, ShardMapCommand.self,
             LogCommand.self, BackupCommand.self, RestoreCommand.self,
-            TokenCommand.self,
+            TokenCommand.self, TopCommand.self,
         ]
     )
 

@@ -41,8 +41,7 @@ struct TokenCommand: ParsableCommand {
     @Flag(help: "Allow all keys, although the name's newest token is limited to prefixes.")
     var allKeys = false
 
-    @Flag(help: "Print JSON.")
-    var json = false
+    @OptionGroup var json: JSONOption
 
     @Option(help: "The servers' file of tokens, which is made if it is not there.", completion: .file())
     var file: String
@@ -63,7 +62,7 @@ struct TokenCommand: ParsableCommand {
             try list.write()
             if hasRevoked { StandardStream.note("warning: the oldest token of \(name) is revoked; a name has two") }
         }
-        try StandardStream.output.write(json ? "{\"token\": \"\(token.text)\"}\n" : "\(token.text)\n")
+        try json.print(["name": name, "token": token.text], or: "\(token.text)\n")
     }
 }
 

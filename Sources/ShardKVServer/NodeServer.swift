@@ -350,6 +350,7 @@ package final class NodeServer: Sendable {
             return await drain()
         }
         server.shutDown()
+        security.writeAuditLog(endsPeriod: true)
         node.noteCleanStop()
         try data?.close()
         if data == nil, !lastCopies.isEmpty { throw .lastCopyLost(shards: lastCopies) }

@@ -24,6 +24,12 @@ typedef struct Kv__LoadSample Kv__LoadSample;
 typedef struct Kv__MemoryPart Kv__MemoryPart;
 typedef struct Kv__ConnectionUsage Kv__ConnectionUsage;
 typedef struct Kv__ShardStatus Kv__ShardStatus;
+typedef struct Kv__GetTopRequest Kv__GetTopRequest;
+typedef struct Kv__GetTopResponse Kv__GetTopResponse;
+typedef struct Kv__GetTopResponse__Key Kv__GetTopResponse__Key;
+typedef struct Kv__GetTopResponse__Client Kv__GetTopResponse__Client;
+typedef struct Kv__GetTopResponse__Prefix Kv__GetTopResponse__Prefix;
+typedef struct Kv__GetTopResponse__SlowRequest Kv__GetTopResponse__SlowRequest;
 typedef struct Kv__Settings Kv__Settings;
 typedef struct Kv__ChangeSettingsRequest Kv__ChangeSettingsRequest;
 typedef struct Kv__RecoverRequest Kv__RecoverRequest;
@@ -319,6 +325,124 @@ struct  Kv__ShardStatus
 
 
 /*
+ * Who causes one node's load. It needs the permission administer, because keys can be secrets.
+ */
+struct  Kv__GetTopRequest
+{
+  ProtobufCMessage base;
+  /*
+   * As in GetStatusRequest.
+   */
+  char *node;
+};
+#define KV__GET_TOP_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_top_request__descriptor) \
+    , (char *)protobuf_c_empty_string }
+
+
+struct  Kv__GetTopResponse__Key
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData key;
+  /*
+   * Tells keys apart that were cut off.
+   */
+  uint64_t hash;
+  double requests_per_second;
+  /*
+   * The part of them that writes.
+   */
+  double writes_per_second;
+};
+#define KV__GET_TOP_RESPONSE__KEY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_top_response__key__descriptor) \
+    , {0,NULL}, 0, 0, 0 }
+
+
+struct  Kv__GetTopResponse__Client
+{
+  ProtobufCMessage base;
+  /*
+   * The name in --tokens; "(none)", or "(cluster)" for another node.
+   */
+  char *token;
+  char *address;
+  double requests_per_second;
+};
+#define KV__GET_TOP_RESPONSE__CLIENT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_top_response__client__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+
+
+struct  Kv__GetTopResponse__Prefix
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData prefix;
+  /*
+   * Of all records with the prefix, so a longer prefix counts in a shorter one too.
+   */
+  uint64_t bytes;
+};
+#define KV__GET_TOP_RESPONSE__PREFIX__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_top_response__prefix__descriptor) \
+    , {0,NULL}, 0 }
+
+
+struct  Kv__GetTopResponse__SlowRequest
+{
+  ProtobufCMessage base;
+  char *method;
+  /*
+   * Empty = it names no single key.
+   */
+  ProtobufCBinaryData key;
+  char *token;
+  char *address;
+  /*
+   * How long ago it ended, and how long it took.
+   */
+  uint64_t age_ms;
+  uint64_t duration_ms;
+  /*
+   * "loop", "replica" or "disk".
+   */
+  char *waited_for;
+};
+#define KV__GET_TOP_RESPONSE__SLOW_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_top_response__slow_request__descriptor) \
+    , (char *)protobuf_c_empty_string, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string }
+
+
+/*
+ * Estimates from samples. The sum over all nodes counts each request and each record once. Keys are cut off after 128
+ * bytes. Each thread of the node has its own rows of keys and clients, so add up equal ones.
+ */
+struct  Kv__GetTopResponse
+{
+  ProtobufCMessage base;
+  /*
+   * The requests that clients have sent to this node in the last ten seconds, and the largest parts of them.
+   */
+  double requests_per_second;
+  size_t n_keys;
+  Kv__GetTopResponse__Key **keys;
+  size_t n_clients;
+  Kv__GetTopResponse__Client **clients;
+  /*
+   * The memory of the records in the shards of which this node is the primary, and its largest parts.
+   */
+  uint64_t record_bytes;
+  size_t n_prefixes;
+  Kv__GetTopResponse__Prefix **prefixes;
+  size_t n_slow_requests;
+  Kv__GetTopResponse__SlowRequest **slow_requests;
+};
+#define KV__GET_TOP_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_top_response__descriptor) \
+    , 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL }
+
+
+/*
  * What all nodes of a cluster share.
  */
 struct  Kv__Settings
@@ -585,6 +709,56 @@ Kv__ShardStatus *
 void   kv__shard_status__free_unpacked
                      (Kv__ShardStatus *message,
                       ProtobufCAllocator *allocator);
+/* Kv__GetTopRequest methods */
+void   kv__get_top_request__init
+                     (Kv__GetTopRequest         *message);
+size_t kv__get_top_request__get_packed_size
+                     (const Kv__GetTopRequest   *message);
+size_t kv__get_top_request__pack
+                     (const Kv__GetTopRequest   *message,
+                      uint8_t             *out);
+size_t kv__get_top_request__pack_to_buffer
+                     (const Kv__GetTopRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__GetTopRequest *
+       kv__get_top_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__get_top_request__free_unpacked
+                     (Kv__GetTopRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__GetTopResponse__Key methods */
+void   kv__get_top_response__key__init
+                     (Kv__GetTopResponse__Key         *message);
+/* Kv__GetTopResponse__Client methods */
+void   kv__get_top_response__client__init
+                     (Kv__GetTopResponse__Client         *message);
+/* Kv__GetTopResponse__Prefix methods */
+void   kv__get_top_response__prefix__init
+                     (Kv__GetTopResponse__Prefix         *message);
+/* Kv__GetTopResponse__SlowRequest methods */
+void   kv__get_top_response__slow_request__init
+                     (Kv__GetTopResponse__SlowRequest         *message);
+/* Kv__GetTopResponse methods */
+void   kv__get_top_response__init
+                     (Kv__GetTopResponse         *message);
+size_t kv__get_top_response__get_packed_size
+                     (const Kv__GetTopResponse   *message);
+size_t kv__get_top_response__pack
+                     (const Kv__GetTopResponse   *message,
+                      uint8_t             *out);
+size_t kv__get_top_response__pack_to_buffer
+                     (const Kv__GetTopResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__GetTopResponse *
+       kv__get_top_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__get_top_response__free_unpacked
+                     (Kv__GetTopResponse *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__Settings methods */
 void   kv__settings__init
                      (Kv__Settings         *message);
@@ -725,6 +899,24 @@ typedef void (*Kv__ConnectionUsage_Closure)
 typedef void (*Kv__ShardStatus_Closure)
                  (const Kv__ShardStatus *message,
                   void *closure_data);
+typedef void (*Kv__GetTopRequest_Closure)
+                 (const Kv__GetTopRequest *message,
+                  void *closure_data);
+typedef void (*Kv__GetTopResponse__Key_Closure)
+                 (const Kv__GetTopResponse__Key *message,
+                  void *closure_data);
+typedef void (*Kv__GetTopResponse__Client_Closure)
+                 (const Kv__GetTopResponse__Client *message,
+                  void *closure_data);
+typedef void (*Kv__GetTopResponse__Prefix_Closure)
+                 (const Kv__GetTopResponse__Prefix *message,
+                  void *closure_data);
+typedef void (*Kv__GetTopResponse__SlowRequest_Closure)
+                 (const Kv__GetTopResponse__SlowRequest *message,
+                  void *closure_data);
+typedef void (*Kv__GetTopResponse_Closure)
+                 (const Kv__GetTopResponse *message,
+                  void *closure_data);
 typedef void (*Kv__Settings_Closure)
                  (const Kv__Settings *message,
                   void *closure_data);
@@ -766,6 +958,10 @@ struct Kv__Admin_Service
                           const Kv__ChangeSettingsRequest *input,
                           Kv__Settings_Closure closure,
                           void *closure_data);
+  void (*get_top)(Kv__Admin_Service *service,
+                  const Kv__GetTopRequest *input,
+                  Kv__GetTopResponse_Closure closure,
+                  void *closure_data);
 };
 typedef void (*Kv__Admin_ServiceDestroy)(Kv__Admin_Service *);
 void kv__admin__init (Kv__Admin_Service *service,
@@ -777,7 +973,8 @@ void kv__admin__init (Kv__Admin_Service *service,
       function_prefix__ ## get_status,\
       function_prefix__ ## recover,\
       function_prefix__ ## raise_versions,\
-      function_prefix__ ## change_settings  }
+      function_prefix__ ## change_settings,\
+      function_prefix__ ## get_top  }
 void kv__admin__get_status(ProtobufCService *service,
                            const Kv__GetStatusRequest *input,
                            Kv__GetStatusResponse_Closure closure,
@@ -794,6 +991,10 @@ void kv__admin__change_settings(ProtobufCService *service,
                                 const Kv__ChangeSettingsRequest *input,
                                 Kv__Settings_Closure closure,
                                 void *closure_data);
+void kv__admin__get_top(ProtobufCService *service,
+                        const Kv__GetTopRequest *input,
+                        Kv__GetTopResponse_Closure closure,
+                        void *closure_data);
 
 /* --- descriptors --- */
 
@@ -806,6 +1007,12 @@ extern const ProtobufCMessageDescriptor kv__load_sample__descriptor;
 extern const ProtobufCMessageDescriptor kv__memory_part__descriptor;
 extern const ProtobufCMessageDescriptor kv__connection_usage__descriptor;
 extern const ProtobufCMessageDescriptor kv__shard_status__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_top_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_top_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_top_response__key__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_top_response__client__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_top_response__prefix__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_top_response__slow_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__settings__descriptor;
 extern const ProtobufCMessageDescriptor kv__change_settings_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__recover_request__descriptor;

@@ -14,7 +14,7 @@ final class LoopDialer {
             switch method {
             case .store: self = .stores
             case .heartbeat: self = .heartbeats
-            case .gather, .getShardContents, .scan: self = .pages
+            case .gather, .getShardContents, .scan, .getTop: self = .pages
             case .watch, .lock: self = .waits
             default: self = .others
             }

@@ -15,6 +15,7 @@ final class AccessControl: Authenticator {
     /// A reference, so that the requests of one connection need no further lookup.
     private final class Entry {
         @exclusivity(unchecked) var caller = Caller()
+        @exclusivity(unchecked) var name = ClientName()
         @exclusivity(unchecked) var counter: RequestMeter.TokenCounter?
     }
 
@@ -41,9 +42,11 @@ final class AccessControl: Authenticator {
 
     // MARK: Callers
 
-    func caller(_ connection: UInt64) -> Caller { entry(connection).caller }
+    private func caller(_ connection: UInt64) -> Caller { entry(connection).caller }
     func isMember(_ connection: UInt64) -> Bool { entry(connection).caller.isMember }
     func isKnown(_ connection: UInt64) -> Bool { isMember(connection) || entry(connection).caller.grant != nil }
+
+    func name(of connection: UInt64) -> ClientName { entry(connection).name }
 
     /// Notes what has become known of a connection.
     func update(_ connection: UInt64, _ change: (inout Caller) -> Void) {
@@ -51,6 +54,7 @@ final class AccessControl: Authenticator {
         entries[connection] = entry
         change(&entry.caller)
         entry.caller.lookUp(in: list)
+        entry.name = ClientName(token: entry.caller.name, host: entry.caller.host)
         entry.counter = entry.caller.grant.map { meter.counter(ofToken: $0.name) }
     }
 

@@ -1,5 +1,6 @@
 import CKeyValueProto
 import KVStorage
+import KVWire
 
 /// Where a request's key lives. Found without a lock, so the shard may have another store by the time it is used.
 struct Target {
@@ -22,6 +23,16 @@ enum Command {
     case elsewhere(key: UnsafeRawBufferPointer, shard: Int)
     /// Its caller lacks the permission.
     case denied
+
+    /// The key by which it is routed; empty = it has none.
+    var key: UnsafeRawBufferPointer {
+        switch self {
+        case .get(let get, _): get.pointee.key.view
+        case .write(let mutation, _): mutation.key
+        case .elsewhere(let key, _): key
+        case .store, .cold, .refused, .denied: UnsafeRawBufferPointer(start: nil, count: 0)
+        }
+    }
 
     @inline(__always)
     var target: Target? {

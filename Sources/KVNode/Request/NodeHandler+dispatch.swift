@@ -39,6 +39,8 @@ extension NodeHandler {
         }
         meter.count(exchange.request.pointee.method)
         if needsTokens { access.count(on: exchange.request.pointee.connection) }
+        let command = commands + index
+        observer.note(exchange.request, command.pointee, now: exchange.now)
         if let refusal { refuse(refusal, exchange) }
         // Without output it is answered later.
         if start != .zero, exchange.output.count > before { meter.time(exchange.request.pointee.method, since: start) }

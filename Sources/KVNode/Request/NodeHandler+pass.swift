@@ -26,6 +26,7 @@ extension NodeHandler {
     @inline(__always)
     func hold(
         _ request: RequestFrame,
+        key: UnsafeRawBufferPointer = .init(start: nil, count: 0),
         from start: Int,
         in output: OutputBuffer,
         of shard: Int,
@@ -39,6 +40,7 @@ extension NodeHandler {
             version: version,
             generation: generation,
             connection: request.connection,
+            heldAt: now,
             deadline: deadline(of: request, now: now),
             start: batchStart,
             namedCall: named,
@@ -46,7 +48,7 @@ extension NodeHandler {
             method: request.method.rawValue
         )
         let frame = UnsafeRawBufferPointer(start: output.base + start, count: output.count - start)
-        held.pointee.hold(answer, frame: frame, request: request.payload, of: shard, need)
+        held.pointee.hold(answer, frame: frame, request: request.payload, key: key, of: shard, need)
         lateCount += 1
         lateBytes += frame.count
         output.truncate(to: start)
@@ -63,6 +65,7 @@ extension NodeHandler {
             next += 1
         }
         dueShards.removeAll(keepingCapacity: true)
+        observer.loopWaitMilliseconds = 0
         commitQuestions?.send()
         if let log = node.log, log.records.isBusy, log.records.state == .healthy { log.flushSoon() }
         var dueAt = min(sender?.send(now: now) ?? .max, held.pointee.count > 0 ? deadlineCheckAt : .max)
@@ -90,10 +93,12 @@ extension NodeHandler {
         }
         if isWatched { room?.release(shard, by: progress) }
         guard isHolding else { return }
-        held.pointee.release(shard, by: progress, now: now) { answer, outcome, frame, request in
-            guard case .ready = outcome else { return fail(answer, outcome, of: shard, request, now: now) }
+        held.pointee.release(shard, by: progress, now: now) { released, outcome in
+            observer.note(released, of: shard, now: now)
+            let answer = released.held
+            guard case .ready = outcome else { return fail(answer, outcome, of: shard, released.request, now: now) }
             if answer.start != .zero { meter.time(Method(rawValue: answer.method), since: answer.start) }
-            answers.sendFromLoop(frame, to: answer.connection)
+            answers.sendFromLoop(released.frame, to: answer.connection)
         }
     }
 

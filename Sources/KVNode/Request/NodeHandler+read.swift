@@ -49,6 +49,7 @@ extension NodeHandler {
             look(at: target.shard)
             hold(
                 exchange.request.pointee,
+                key: get.pointee.key.view,
                 from: start,
                 in: exchange.output,
                 of: target.shard,

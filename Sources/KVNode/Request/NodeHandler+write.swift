@@ -54,6 +54,7 @@ extension NodeHandler {
             guard let holder else { return nil }
             hold(
                 exchange.request.pointee,
+                key: mutation.key,
                 from: start,
                 in: exchange.output,
                 of: shard,

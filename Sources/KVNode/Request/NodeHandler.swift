@@ -28,6 +28,7 @@ package final class NodeHandler: RequestHandler {
     let access: AccessControl
     /// The server has an access list.
     let needsTokens: Bool
+    @exclusivity(unchecked) var observer: LoadObserver
     private let readSection: EpochReclamation.ReadSection
 
     /// Takes what comes later than its batch.
@@ -70,6 +71,7 @@ package final class NodeHandler: RequestHandler {
         let trustsStrangers = node.ablations.contains(.membership)
         access = AccessControl(rules: rules, node: node.name, meter: meter, trustsStrangers: trustsStrangers)
         needsTokens = rules != nil
+        observer = LoadObserver(node, access: access, seed: node.process &+ UInt64(index))
         readSection = node.reclamation.makeReadSection()
         held.initialize(
             to: HeldAnswers(
@@ -104,6 +106,8 @@ package final class NodeHandler: RequestHandler {
         if needsTokens, access.followRules() { room?.endWaits(isDraining: false) }
     }
 
+    package func loopWasBusy(milliseconds: UInt64) { observer.loopWaitMilliseconds = milliseconds }
+
     package func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
         now: MonotonicTime,
@@ -128,6 +132,7 @@ package final class NodeHandler: RequestHandler {
         (batchStart, lateBytes) = (start, 0)
         meter.count(request.method)
         if needsTokens { access.count(on: request.connection) }
+        withUnsafePointer(to: request) { observer.note($0, .cold, now: now) }
         let rest = withStores { beginCold(request, now: now, output: output) }
         if start != .zero && rest == nil && output.count > 0 { meter.time(request.method, since: start) }
         return rest

@@ -14,12 +14,13 @@ struct HeldAnswers: ~Copyable {
         case disks
     }
 
-    /// In a queue, before the RESPONSE frame and the request.
+    /// In a queue, before the RESPONSE frame, the request and the beginning of the key.
     struct Held: BitwiseCopyable {
         var version: Version
         /// The generation of the replica that gave the version.
         var generation: UInt64
         var connection: UInt64
+        var heldAt: MonotonicTime
         /// When its caller stops waiting.
         var deadline: MonotonicTime
         /// When its batch began, if its answers are timed; otherwise `.zero`.
@@ -28,8 +29,28 @@ struct HeldAnswers: ~Copyable {
         var namedCall = CallID.none
         var requestID: UInt32
         var method: UInt16
+        var keyBytes: UInt16 = 0
         var frameBytes = 0
         var requestBytes = 0
+
+        var bytes: Int { MemoryLayout<Held>.size &+ frameBytes &+ requestBytes &+ Int(keyBytes) }
+    }
+
+    /// An answer whose wait is over. It points into its queue.
+    struct Released {
+        fileprivate let start: UnsafeRawPointer
+        /// For how long it has waited for disks alone; nil = it needs none.
+        let diskWaitMilliseconds: UInt64?
+
+        @inline(__always) var held: Held { start.loadUnaligned(as: Held.self) }
+        @inline(__always) var frame: UnsafeRawBufferPointer { bytes(at: 0, count: held.frameBytes) }
+        var request: UnsafeRawBufferPointer { bytes(at: held.frameBytes, count: held.requestBytes) }
+        var key: UnsafeRawBufferPointer { bytes(at: held.frameBytes + held.requestBytes, count: Int(held.keyBytes)) }
+
+        @inline(__always)
+        private func bytes(at offset: Int, count: Int) -> UnsafeRawBufferPointer {
+            UnsafeRawBufferPointer(start: start + MemoryLayout<Held>.size + offset, count: count)
+        }
     }
 
     enum Outcome {
@@ -47,6 +68,8 @@ struct HeldAnswers: ~Copyable {
         var namedCount: UInt64 = 0
         var heldNamedCount = 0
         var firstOpen: UInt64 = 0
+        /// Since when its first answer is committed, and waits only for disks; `.max` = it is not.
+        var committedAt = MonotonicTime.max
     }
 
     private(set) var count = 0
@@ -97,18 +120,23 @@ struct HeldAnswers: ~Copyable {
         _ held: Held,
         frame: UnsafeRawBufferPointer,
         request: UnsafeRawBufferPointer,
+        key: UnsafeRawBufferPointer,
         of shard: Int,
         _ need: Need
     ) {
         var held = held
         (held.frameBytes, held.requestBytes) = (frame.count, held.namedCall.isNone ? 0 : request.count)
+        held.keyBytes = UInt16(truncatingIfNeeded: min(key.count, RequestSamples.keyBytes))
         let queue = queue(shard, need)
         let capacity = queue.pointee.bytes.capacity
         defer { book(queue, since: capacity) }
-        let start = queue.pointee.bytes.append(count: MemoryLayout<Held>.size + frame.count + held.requestBytes)
+        let start = queue.pointee.bytes.append(count: held.bytes)
         start.storeBytes(of: held, as: Held.self)
         let text = start + MemoryLayout<Held>.size
         text.copyMemory(from: frame.baseAddress.unsafelyUnwrapped, byteCount: frame.count)
+        if let source = key.baseAddress {
+            (text + frame.count + held.requestBytes).copyMemory(from: source, byteCount: Int(held.keyBytes))
+        }
         if !held.namedCall.isNone {
             if let source = request.baseAddress {
                 (text + frame.count).copyMemory(from: source, byteCount: request.count)
@@ -124,25 +152,32 @@ struct HeldAnswers: ~Copyable {
         _ shard: Int,
         by progress: StreamProgress,
         now: MonotonicTime,
-        _ body: (Held, Outcome, _ frame: UnsafeRawBufferPointer, _ request: UnsafeRawBufferPointer) -> Void
+        _ body: (Released, Outcome) -> Void
     ) {
         for index in 0..<Self.needCount {
             let need = Need(rawValue: index).unsafelyUnwrapped
             let queue = queue(shard, need)
             let capacity = queue.pointee.bytes.capacity
             defer { book(queue, since: capacity) }
+            let committedAt = queue.pointee.committedAt
             while !queue.pointee.bytes.isEmpty {
                 let start = UnsafeRawPointer(queue.pointee.bytes.address(of: queue.pointee.bytes.start))
                 let held = start.loadUnaligned(as: Held.self)
                 guard let outcome = Self.outcome(of: held, need, progress) ?? (now >= held.deadline ? .abandoned : nil)
-                else { break }
-                let frame = UnsafeRawBufferPointer(start: start + MemoryLayout<Held>.size, count: held.frameBytes)
-                body(held, outcome, frame, .init(start: frame.baseAddress! + frame.count, count: held.requestBytes))
+                else {
+                    if held.version <= progress.acknowledged {
+                        queue.pointee.committedAt = min(queue.pointee.committedAt, now)
+                    }
+                    break
+                }
+                queue.pointee.committedAt = .max
+                let diskWait = need == .disks ? now.milliseconds(since: committedAt) : nil
+                body(Released(start: start, diskWaitMilliseconds: diskWait), outcome)
                 if !held.namedCall.isNone {
                     queue.pointee.heldNamedCount -= 1
                     queue.pointee.firstOpen = held.namedCall.number + 1
                 }
-                queue.pointee.bytes.removeFirst(MemoryLayout<Held>.size + held.frameBytes + held.requestBytes)
+                queue.pointee.bytes.removeFirst(held.bytes)
                 count -= 1
             }
         }

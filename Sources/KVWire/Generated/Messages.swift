@@ -2674,6 +2674,344 @@ package struct ShardStatus: GeneratedMessage, Hashable {
     }
 }
 
+/// Who causes one node's load. It needs the permission administer, because keys can be secrets.
+package struct GetTopRequest: GeneratedMessage, Hashable {
+    /// As in GetStatusRequest.
+    package var node: String
+
+    package init(
+        node: String = ""
+    ) {
+        self.node = node
+    }
+
+    package init(_ message: Kv__GetTopRequest) {
+        self.node = String(cString: message.node!)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 7
+        count += self.node.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetTopRequest {
+        var message = Kv__GetTopRequest()
+        kv__get_top_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetTopRequest {
+        var message = Self.blank
+        message.node = arena.text(self.node)
+        return message
+    }
+}
+
+/// Estimates from samples. The sum over all nodes counts each request and each record once. Keys are cut off after 128
+/// bytes. Each thread of the node has its own rows of keys and clients, so add up equal ones.
+package struct GetTopResponse: GeneratedMessage, Hashable {
+    /// The requests that clients have sent to this node in the last ten seconds, and the largest parts of them.
+    package var requestsPerSecond: Double
+    package var keys: [GetTopResponse.Key]
+    package var clients: [GetTopResponse.Client]
+    /// The memory of the records in the shards of which this node is the primary, and its largest parts.
+    package var recordBytes: UInt64
+    package var prefixes: [GetTopResponse.Prefix]
+    package var slowRequests: [GetTopResponse.SlowRequest]
+
+    package init(
+        requestsPerSecond: Double = 0,
+        keys: [GetTopResponse.Key] = [],
+        clients: [GetTopResponse.Client] = [],
+        recordBytes: UInt64 = 0,
+        prefixes: [GetTopResponse.Prefix] = [],
+        slowRequests: [GetTopResponse.SlowRequest] = []
+    ) {
+        self.requestsPerSecond = requestsPerSecond
+        self.keys = keys
+        self.clients = clients
+        self.recordBytes = recordBytes
+        self.prefixes = prefixes
+        self.slowRequests = slowRequests
+    }
+
+    package init(_ message: Kv__GetTopResponse) {
+        self.requestsPerSecond = message.requests_per_second
+        self.keys = UnsafeBufferPointer(start: message.keys, count: message.n_keys).map { GetTopResponse.Key($0!.pointee) }
+        self.clients = UnsafeBufferPointer(start: message.clients, count: message.n_clients).map { GetTopResponse.Client($0!.pointee) }
+        self.recordBytes = message.record_bytes
+        self.prefixes = UnsafeBufferPointer(start: message.prefixes, count: message.n_prefixes).map { GetTopResponse.Prefix($0!.pointee) }
+        self.slowRequests = UnsafeBufferPointer(start: message.slow_requests, count: message.n_slow_requests).map { GetTopResponse.SlowRequest($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 48
+        count += 7 * self.keys.count
+        for element in self.keys { count += element.maxEncodedBytes }
+        count += 7 * self.clients.count
+        for element in self.clients { count += element.maxEncodedBytes }
+        count += 7 * self.prefixes.count
+        for element in self.prefixes { count += element.maxEncodedBytes }
+        count += 7 * self.slowRequests.count
+        for element in self.slowRequests { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetTopResponse {
+        var message = Kv__GetTopResponse()
+        kv__get_top_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetTopResponse {
+        var message = Self.blank
+        message.requests_per_second = self.requestsPerSecond
+        message.n_keys = self.keys.count
+        message.keys = arena.list(self.keys) { element, arena in element.stored(in: &arena) }
+        message.n_clients = self.clients.count
+        message.clients = arena.list(self.clients) { element, arena in element.stored(in: &arena) }
+        message.record_bytes = self.recordBytes
+        message.n_prefixes = self.prefixes.count
+        message.prefixes = arena.list(self.prefixes) { element, arena in element.stored(in: &arena) }
+        message.n_slow_requests = self.slowRequests.count
+        message.slow_requests = arena.list(self.slowRequests) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+extension GetTopResponse {
+    package struct Key: GeneratedMessage, Hashable {
+        package var key: [UInt8]
+        /// Tells keys apart that were cut off.
+        package var hash: UInt64
+        package var requestsPerSecond: Double
+        /// The part of them that writes.
+        package var writesPerSecond: Double
+
+        package init(
+            key: [UInt8] = [],
+            hash: UInt64 = 0,
+            requestsPerSecond: Double = 0,
+            writesPerSecond: Double = 0
+        ) {
+            self.key = key
+            self.hash = hash
+            self.requestsPerSecond = requestsPerSecond
+            self.writesPerSecond = writesPerSecond
+        }
+
+        package init(_ message: Kv__GetTopResponse__Key) {
+            self.key = [UInt8](message.key.view)
+            self.hash = message.hash
+            self.requestsPerSecond = message.requests_per_second
+            self.writesPerSecond = message.writes_per_second
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 37
+            count += self.key.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__GetTopResponse__Key {
+            var message = Kv__GetTopResponse__Key()
+            kv__get_top_response__key__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__Key {
+            var message = Self.blank
+            message.key = self.key.viewed
+            message.hash = self.hash
+            message.requests_per_second = self.requestsPerSecond
+            message.writes_per_second = self.writesPerSecond
+            return message
+        }
+    }
+}
+
+extension GetTopResponse {
+    package struct Client: GeneratedMessage, Hashable {
+        /// The name in --tokens; "(none)", or "(cluster)" for another node.
+        package var token: String
+        package var address: String
+        package var requestsPerSecond: Double
+
+        package init(
+            token: String = "",
+            address: String = "",
+            requestsPerSecond: Double = 0
+        ) {
+            self.token = token
+            self.address = address
+            self.requestsPerSecond = requestsPerSecond
+        }
+
+        package init(_ message: Kv__GetTopResponse__Client) {
+            self.token = String(cString: message.token!)
+            self.address = String(cString: message.address!)
+            self.requestsPerSecond = message.requests_per_second
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 24
+            count += self.token.utf8.count
+            count += self.address.utf8.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__GetTopResponse__Client {
+            var message = Kv__GetTopResponse__Client()
+            kv__get_top_response__client__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__Client {
+            var message = Self.blank
+            message.token = arena.text(self.token)
+            message.address = arena.text(self.address)
+            message.requests_per_second = self.requestsPerSecond
+            return message
+        }
+    }
+}
+
+extension GetTopResponse {
+    package struct Prefix: GeneratedMessage, Hashable {
+        package var prefix: [UInt8]
+        /// Of all records with the prefix, so a longer prefix counts in a shorter one too.
+        package var bytes: UInt64
+
+        package init(
+            prefix: [UInt8] = [],
+            bytes: UInt64 = 0
+        ) {
+            self.prefix = prefix
+            self.bytes = bytes
+        }
+
+        package init(_ message: Kv__GetTopResponse__Prefix) {
+            self.prefix = [UInt8](message.prefix.view)
+            self.bytes = message.bytes
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 17
+            count += self.prefix.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__GetTopResponse__Prefix {
+            var message = Kv__GetTopResponse__Prefix()
+            kv__get_top_response__prefix__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__Prefix {
+            var message = Self.blank
+            message.prefix = self.prefix.viewed
+            message.bytes = self.bytes
+            return message
+        }
+    }
+}
+
+extension GetTopResponse {
+    package struct SlowRequest: GeneratedMessage, Hashable {
+        package var method: String
+        /// Empty = it names no single key.
+        package var key: [UInt8]
+        package var token: String
+        package var address: String
+        /// How long ago it ended, and how long it took.
+        package var ageMilliseconds: UInt64
+        package var durationMilliseconds: UInt64
+        /// "loop", "replica" or "disk".
+        package var waitedFor: String
+
+        package init(
+            method: String = "",
+            key: [UInt8] = [],
+            token: String = "",
+            address: String = "",
+            ageMilliseconds: UInt64 = 0,
+            durationMilliseconds: UInt64 = 0,
+            waitedFor: String = ""
+        ) {
+            self.method = method
+            self.key = key
+            self.token = token
+            self.address = address
+            self.ageMilliseconds = ageMilliseconds
+            self.durationMilliseconds = durationMilliseconds
+            self.waitedFor = waitedFor
+        }
+
+        package init(_ message: Kv__GetTopResponse__SlowRequest) {
+            self.method = String(cString: message.method!)
+            self.key = [UInt8](message.key.view)
+            self.token = String(cString: message.token!)
+            self.address = String(cString: message.address!)
+            self.ageMilliseconds = message.age_ms
+            self.durationMilliseconds = message.duration_ms
+            self.waitedFor = String(cString: message.waited_for!)
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 55
+            count += self.method.utf8.count
+            count += self.key.count
+            count += self.token.utf8.count
+            count += self.address.utf8.count
+            count += self.waitedFor.utf8.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__GetTopResponse__SlowRequest {
+            var message = Kv__GetTopResponse__SlowRequest()
+            kv__get_top_response__slow_request__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__SlowRequest {
+            var message = Self.blank
+            message.method = arena.text(self.method)
+            message.key = self.key.viewed
+            message.token = arena.text(self.token)
+            message.address = arena.text(self.address)
+            message.age_ms = self.ageMilliseconds
+            message.duration_ms = self.durationMilliseconds
+            message.waited_for = arena.text(self.waitedFor)
+            return message
+        }
+    }
+}
+
 /// What all nodes of a cluster share.
 package struct SettingsReport: GeneratedMessage, Hashable {
     /// The level of writes that name none. Never OF_SERVER.

@@ -38,6 +38,8 @@ extension Method {
     @inlinable public static var raiseVersions: Method { Method(rawValue: 0x000A) }
     /// `kv.Admin.ChangeSettings`.
     @inlinable public static var changeSettings: Method { Method(rawValue: 0x0011) }
+    /// `kv.Admin.GetTop`.
+    @inlinable public static var getTop: Method { Method(rawValue: 0x0012) }
     /// `kv.Peer.Introduce`.
     @inlinable public static var introduce: Method { Method(rawValue: 0x0100) }
     /// `kv.Peer.Heartbeat`.
@@ -73,6 +75,7 @@ extension Method {
         (.scan, "kv.Kv.Scan"),
         (.watch, "kv.Kv.Watch"),
         (.changeSettings, "kv.Admin.ChangeSettings"),
+        (.getTop, "kv.Admin.GetTop"),
         (.introduce, "kv.Peer.Introduce"),
         (.heartbeat, "kv.Peer.Heartbeat"),
         (.store, "kv.Peer.Store"),
@@ -166,6 +169,11 @@ extension RaiseVersionsRequest: RequestMessage {
 extension ChangeSettingsRequest: RequestMessage {
     package typealias Response = SettingsReport
     package static var method: Method { .changeSettings }
+}
+
+extension GetTopRequest: RequestMessage {
+    package typealias Response = GetTopResponse
+    package static var method: Method { .getTop }
 }
 
 extension IntroduceRequest: RequestMessage {

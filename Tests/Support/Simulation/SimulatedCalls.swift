@@ -119,7 +119,8 @@ final class SimulatedCalls {
 
     private func increment(by amount: Int64, _ done: @escaping () -> Void) {
         let limit = random.chance(0.3) ? counter + Int64(random.number(0...9)) : nil
-        write(IncrementRequest(key: Self.counterKey, amount: amount, limit: limit)) { [self] end, span in
+        write(IncrementRequest(key: Self.counterKey, amount: amount, limit: limit, zeroAllowed: true)) {
+            [self] end, span in
             defer { done() }
             var outcome = CallHistory.Increment.Outcome.unknown
             if case .failed = end { return }

@@ -30,8 +30,9 @@ class Credentials:
         own = {"tls_certificate": self.folder / f"{name}.pem", "tls_key": self.folder / f"{name}.key"}
         return {"tokens": self._file, "tls_ca": self.authority, **own}
 
-    def add_token(self, name: str, permissions: str) -> str:
-        self.tokens[name] = call(self._program, "token", name, "--allow", permissions, "--file", self._file).strip()
+    def add_token(self, name: str, permissions: str, *prefixes: str) -> str:
+        options = ["--allow", permissions, *(f"--prefix={prefix}" for prefix in prefixes)]
+        self.tokens[name] = call(self._program, "token", name, *options, "--file", self._file).strip()
         return self.tokens[name]
 
     def add_certificate(self, name: str, permissions: str) -> None:

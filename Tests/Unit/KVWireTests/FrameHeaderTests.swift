@@ -93,7 +93,7 @@ struct FrameHeaderTests {
 }
 
 struct MethodTests {
-    @Test func numbersFollowTheServicesInKvProto() {
+    @Test func numbersNeverChange() {
         let expected: [(Method, String)] = [
             (.get, "kv.Kv.Get"), (.set, "kv.Kv.Set"), (.delete, "kv.Kv.Delete"),
             (.getShardContents, "kv.Kv.GetShardContents"), (.getStatus, "kv.Admin.GetStatus"),
@@ -102,7 +102,7 @@ struct MethodTests {
             (.replicateSet, "kv.Kv.ReplicateSet"), (.raiseVersions, "kv.Admin.RaiseVersions"),
             (.increment, "kv.Kv.Increment"), (.touch, "kv.Kv.Touch"), (.transact, "kv.Kv.Transact"),
             (.lock, "kv.Kv.Lock"), (.scan, "kv.Kv.Scan"), (.watch, "kv.Kv.Watch"),
-            (.changeSettings, "kv.Admin.ChangeSettings"),
+            (.changeSettings, "kv.Admin.ChangeSettings"), (.getTop, "kv.Admin.GetTop"),
             (.introduce, "kv.Peer.Introduce"), (.heartbeat, "kv.Peer.Heartbeat"), (.store, "kv.Peer.Store"),
             (.gather, "kv.Peer.Gather"), (.passOn, "kv.Peer.PassOn"),
             (.getPositions, "kv.Peer.GetPositions"),
@@ -110,7 +110,7 @@ struct MethodTests {
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))
-        let numbers = Array(0...17) + Array(0x100...0x106) as [UInt16]
+        let numbers = Array(0...18) + Array(0x100...0x106) as [UInt16]
         #expect(Method.all.map(\.method.rawValue) == numbers)
     }
 }

@@ -22,6 +22,8 @@ enum VectorMessages {
                 ttlMillisecondsRemaining: fields.number("ttl_ms_remaining"),
                 version: fields.version
             )
+        case "GetTopRequest": GetTopRequest(node: fields.text("node"))
+        case "GetTopResponse": GetTopResponse(recordBytes: fields.number("record_bytes"))
         case "SetRequest": set(fields)
         case "DeleteRequest": delete(fields)
         case "SetResponse", "DeleteResponse":

@@ -129,6 +129,8 @@ def write_frames():
     method = "kv.Admin.RaiseVersions"
     yield request("raise versions", method, {"shard": 3, "above": VERSION})
     yield response("raise versions", method, {})
+    yield request("top", "kv.Admin.GetTop", {"node": "n2"})
+    yield response("top", "kv.Admin.GetTop", {"record_bytes": "4096"})
 
 
 def compound_frames():

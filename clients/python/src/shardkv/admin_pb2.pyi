@@ -90,6 +90,72 @@ class GetStatusResponse(_message.Message):
     uptime_ms: int
     def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ...) -> None: ...
 
+class GetTopRequest(_message.Message):
+    __slots__ = ["node"]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    def __init__(self, node: _Optional[str] = ...) -> None: ...
+
+class GetTopResponse(_message.Message):
+    __slots__ = ["clients", "keys", "prefixes", "record_bytes", "requests_per_second", "slow_requests"]
+    class Client(_message.Message):
+        __slots__ = ["address", "requests_per_second", "token"]
+        ADDRESS_FIELD_NUMBER: _ClassVar[int]
+        REQUESTS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+        TOKEN_FIELD_NUMBER: _ClassVar[int]
+        address: str
+        requests_per_second: float
+        token: str
+        def __init__(self, token: _Optional[str] = ..., address: _Optional[str] = ..., requests_per_second: _Optional[float] = ...) -> None: ...
+    class Key(_message.Message):
+        __slots__ = ["hash", "key", "requests_per_second", "writes_per_second"]
+        HASH_FIELD_NUMBER: _ClassVar[int]
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        REQUESTS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+        WRITES_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+        hash: int
+        key: bytes
+        requests_per_second: float
+        writes_per_second: float
+        def __init__(self, key: _Optional[bytes] = ..., hash: _Optional[int] = ..., requests_per_second: _Optional[float] = ..., writes_per_second: _Optional[float] = ...) -> None: ...
+    class Prefix(_message.Message):
+        __slots__ = ["bytes", "prefix"]
+        BYTES_FIELD_NUMBER: _ClassVar[int]
+        PREFIX_FIELD_NUMBER: _ClassVar[int]
+        bytes: int
+        prefix: bytes
+        def __init__(self, prefix: _Optional[bytes] = ..., bytes: _Optional[int] = ...) -> None: ...
+    class SlowRequest(_message.Message):
+        __slots__ = ["address", "age_ms", "duration_ms", "key", "method", "token", "waited_for"]
+        ADDRESS_FIELD_NUMBER: _ClassVar[int]
+        AGE_MS_FIELD_NUMBER: _ClassVar[int]
+        DURATION_MS_FIELD_NUMBER: _ClassVar[int]
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        METHOD_FIELD_NUMBER: _ClassVar[int]
+        TOKEN_FIELD_NUMBER: _ClassVar[int]
+        WAITED_FOR_FIELD_NUMBER: _ClassVar[int]
+        address: str
+        age_ms: int
+        duration_ms: int
+        key: bytes
+        method: str
+        token: str
+        waited_for: str
+        def __init__(self, method: _Optional[str] = ..., key: _Optional[bytes] = ..., token: _Optional[str] = ..., address: _Optional[str] = ..., age_ms: _Optional[int] = ..., duration_ms: _Optional[int] = ..., waited_for: _Optional[str] = ...) -> None: ...
+    CLIENTS_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    PREFIXES_FIELD_NUMBER: _ClassVar[int]
+    RECORD_BYTES_FIELD_NUMBER: _ClassVar[int]
+    REQUESTS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    SLOW_REQUESTS_FIELD_NUMBER: _ClassVar[int]
+    clients: _containers.RepeatedCompositeFieldContainer[GetTopResponse.Client]
+    keys: _containers.RepeatedCompositeFieldContainer[GetTopResponse.Key]
+    prefixes: _containers.RepeatedCompositeFieldContainer[GetTopResponse.Prefix]
+    record_bytes: int
+    requests_per_second: float
+    slow_requests: _containers.RepeatedCompositeFieldContainer[GetTopResponse.SlowRequest]
+    def __init__(self, requests_per_second: _Optional[float] = ..., keys: _Optional[_Iterable[_Union[GetTopResponse.Key, _Mapping]]] = ..., clients: _Optional[_Iterable[_Union[GetTopResponse.Client, _Mapping]]] = ..., record_bytes: _Optional[int] = ..., prefixes: _Optional[_Iterable[_Union[GetTopResponse.Prefix, _Mapping]]] = ..., slow_requests: _Optional[_Iterable[_Union[GetTopResponse.SlowRequest, _Mapping]]] = ...) -> None: ...
+
 class LoadSample(_message.Message):
     __slots__ = ["age_ms", "duration_ms", "median_microseconds", "memory_bytes", "p99_microseconds", "requests"]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
@@ -199,7 +265,7 @@ class Settings(_message.Message):
     def __init__(self, durability: _Optional[_Union[_kv_pb2.Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class ShardStatus(_message.Message):
-    __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "digest", "epoch", "joining", "keys", "members", "shard", "source", "state", "tombstones"]
+    __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "members", "shard", "source", "state", "tombstones"]
     AWAITED_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
     COPIED_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -207,6 +273,7 @@ class ShardStatus(_message.Message):
     COPY_ELAPSED_MS_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
+    IDS_REFUSED_MS_FIELD_NUMBER: _ClassVar[int]
     JOINING_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
@@ -221,6 +288,7 @@ class ShardStatus(_message.Message):
     copy_elapsed_ms: int
     digest: int
     epoch: int
+    ids_refused_ms: int
     joining: _containers.RepeatedCompositeFieldContainer[_kv_pb2.Member]
     keys: int
     members: _containers.RepeatedCompositeFieldContainer[_kv_pb2.Member]
@@ -228,7 +296,7 @@ class ShardStatus(_message.Message):
     source: str
     state: ShardState
     tombstones: int
-    def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., ids_refused_ms: _Optional[int] = ...) -> None: ...
 
 class ShardState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []

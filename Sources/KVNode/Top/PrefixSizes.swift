@@ -1,0 +1,73 @@
+import KVWire
+
+/// Estimates the memory by key prefix, from records of one shard after the other.
+///
+/// It keeps a key each time the records add up to another `stride` of bytes, so a record's chance follows its size.
+/// When it has too many keys, it drops every second stride's and doubles the stride. So its memory is bounded.
+struct PrefixSizes {
+    /// About how many keys it looks at in all.
+    private static let sampleCount = 4096
+    /// The most prefixes of one key, and of one answer.
+    private static let (maxDepth, maxRows) = (6, 200)
+
+    private let totalBytes: Int
+    private var sizes: [ArraySlice<UInt8>: Double] = [:]
+
+    /// The records of the current shard that it was shown.
+    private(set) var shardRecordCount = 0
+    private var shardBytes = 0
+    /// Each has the range that its record takes among the shard's bytes so far.
+    private var samples: [(key: [UInt8], bytes: Range<Int>)] = []
+    /// The stride is 2 to this power.
+    private var strideBits = 0
+
+    /// - Parameter totalBytes: of the records of all shards.
+    init(totalBytes: Int) { self.totalBytes = totalBytes }
+
+    /// - Parameter wholeShardBytes: of all records of the current shard, shown or not.
+    mutating func add(_ key: UnsafeRawBufferPointer, bytes: Int, wholeShardBytes: Int) {
+        let range = shardBytes..<shardBytes + bytes
+        (shardBytes, shardRecordCount) = (range.upperBound, shardRecordCount + 1)
+        guard Self.strides(in: range, strideBits) > 0 else { return }
+        samples.append((Array(key.prefix(RequestSamples.keyBytes)), range))
+        while samples.count > max(4, Self.sampleCount * wholeShardBytes / totalBytes) {
+            strideBits += 1
+            samples.removeAll { [strideBits] in Self.strides(in: $0.bytes, strideBits) == 0 }
+        }
+    }
+
+    /// - Parameter recordCount: of the whole shard, for which the records that were shown stand.
+    mutating func endShard(recordCount: Int) {
+        for (key, range) in samples {
+            let share = Double(Self.strides(in: range, strideBits)) / Double(shardBytes >> strideBits)
+            let bytes = share * Double(shardBytes) * Double(recordCount) / Double(shardRecordCount)
+            for end in Self.prefixLengths(of: key).prefix(Self.maxDepth) { sizes[key[..<end], default: 0] += bytes }
+        }
+        (samples, shardRecordCount, shardBytes, strideBits) = ([], 0, 0, 0)
+    }
+
+    /// How many strides end in a range of bytes.
+    private static func strides(in range: Range<Int>, _ bits: Int) -> Int {
+        range.upperBound >> bits - range.lowerBound >> bits
+    }
+
+    /// A prefix ends behind punctuation, as `user:` does, or where a word meets a number, as in `user17`. The whole key
+    /// counts too, because one value may be large.
+    static func prefixLengths(of key: [UInt8]) -> [Int] {
+        var (lengths, letterCount) = ([Int](), 0)
+        for (index, byte) in key.enumerated() {
+            let (isDigit, isLetter) = (byte &- 0x30 < 10, (byte | 0x20) &- 0x61 < 26 || byte >= 0x80)
+            if isDigit, letterCount >= 3 { lengths.append(index) }
+            if !isDigit && !isLetter || index == key.count - 1 { lengths.append(index + 1) }
+            letterCount = isLetter ? letterCount + 1 : 0
+        }
+        return lengths
+    }
+
+    /// The largest first, down to a quarter of a percent.
+    var largest: [GetTopResponse.Prefix] {
+        sizes.filter { $0.value >= Double(totalBytes) / 400 }.sorted { $0.value > $1.value }.prefix(Self.maxRows).map {
+            GetTopResponse.Prefix(prefix: Array($0.key), bytes: UInt64($0.value))
+        }
+    }
+}

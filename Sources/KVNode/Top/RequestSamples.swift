@@ -1,0 +1,116 @@
+import KVCore
+import KVSharding
+import KVWire
+import Synchronization
+
+/// Chooses which of a loop's requests are sampled: at random distances, and about 400 a second at most. A request that
+/// is not chosen costs a subtraction.
+struct SamplingSchedule {
+    private static let (leastInterval, samplesPerSecond) = (8, 400)
+
+    /// The mean distance between two samples, and so the number of requests for which each one stands.
+    private(set) var interval = SamplingSchedule.leastInterval
+    private var countdown = SamplingSchedule.leastInterval
+    private var random: SeededRandom
+    /// Since `adaptedAt`.
+    private var sampleCount = 0
+    private var adaptedAt = MonotonicTime.zero
+
+    init(seed: UInt64) { random = SeededRandom(seed: seed) }
+
+    /// Counts a request. After `true`, call `planNext`.
+    @inline(__always)
+    mutating func isDue() -> Bool {
+        countdown &-= 1
+        return countdown <= 0
+    }
+
+    mutating func planNext() {
+        sampleCount += 1
+        countdown = 1 + Int(random.next() >> 33) % (2 * interval - 1)
+    }
+
+    /// Follows the rate of requests, once a second, or sooner in a burst.
+    mutating func adapt(now: MonotonicTime) {
+        let elapsed = Int(clamping: now.milliseconds(since: adaptedAt))
+        guard elapsed >= 1000 || elapsed > 0 && sampleCount >= Self.samplesPerSecond else { return }
+        interval = max(Self.leastInterval, sampleCount * interval * 1000 / elapsed / Self.samplesPerSecond)
+        (countdown, sampleCount, adaptedAt) = (min(countdown, 2 * interval), 0, now)
+    }
+}
+
+/// The latest sampled requests of one loop, in a ring of about a megabyte. They are added up only when somebody asks.
+final class RequestSamples: Sendable {
+    /// Longer keys are cut off.
+    static let keyBytes = 128
+    private static let capacity = 4096
+    private static let windowMilliseconds: UInt64 = 10_000
+    /// The most keys, and the most clients, of one loop in an answer.
+    private static let maxRows = 100
+
+    private struct Sample {
+        var at = MonotonicTime.zero
+        var weight = 0
+        var client = ClientName()
+        var isWrite = false
+        /// Empty = the request names no single key.
+        var key: [UInt8] = []
+        var hash: UInt64 = 0
+    }
+
+    private let ring = Mutex<(samples: [Sample], count: Int)>(([], 0))
+
+    /// - Parameter weight: for how many requests it stands.
+    func add(
+        key: UnsafeRawBufferPointer,
+        hash: UInt64,
+        isWrite: Bool,
+        from client: ClientName,
+        weight: Int,
+        now: MonotonicTime
+    ) {
+        let key = [UInt8](UnsafeRawBufferPointer(start: key.baseAddress, count: min(key.count, Self.keyBytes)))
+        let sample = Sample(at: now, weight: weight, client: client, isWrite: isWrite, key: key, hash: hash)
+        ring.withLock { ring in
+            if ring.count < Self.capacity {
+                ring.samples.append(sample)
+            } else {
+                ring.samples[ring.count % Self.capacity] = sample
+            }
+            ring.count += 1
+        }
+    }
+
+    /// Adds the rates of the last ten seconds, or of the shorter time that the ring covers.
+    func report(in top: inout GetTopResponse, now: MonotonicTime) {
+        let samples = ring.withLock { $0.samples.filter { now < $0.at + Self.windowMilliseconds } }
+        let oldest = samples.count == Self.capacity ? samples.lazy.map(\.at).min() : nil
+        let seconds = Double(max(1, oldest.map(now.milliseconds(since:)) ?? Self.windowMilliseconds)) / 1000
+        var keys: [UInt64: (row: GetTopResponse.Key, samples: Int)] = [:]
+        var clients: [ClientName: Double] = [:]
+        for sample in samples {
+            let rate = Double(sample.weight) / seconds
+            top.requestsPerSecond += rate
+            clients[sample.client, default: 0] += rate
+            if sample.key.isEmpty { continue }
+            var (row, count) = keys[sample.hash] ?? (GetTopResponse.Key(key: sample.key, hash: sample.hash), 0)
+            row.requestsPerSecond += rate
+            if sample.isWrite { row.writesPerSecond += rate }
+            count += 1
+            keys[sample.hash] = (row, count)
+        }
+        // Any key is sampled once now and then, which says nothing of its rate.
+        let repeated = keys.values.filter { $0.samples > 1 }.map(\.row)
+        top.keys += repeated.sorted { $0.requestsPerSecond > $1.requestsPerSecond }.prefix(Self.maxRows)
+        top.clients += clients.sorted { $0.value > $1.value }.prefix(Self.maxRows).map {
+            GetTopResponse.Client(token: $0.key.token, address: $0.key.host, requestsPerSecond: $0.value)
+        }
+    }
+}
+
+/// Who has sent a request.
+struct ClientName: Hashable {
+    /// `Caller.name`.
+    var token = ""
+    var host = ""
+}

@@ -1,0 +1,76 @@
+import KVCore
+import KVMembership
+import KVSharding
+import KVStorage
+import KVWire
+
+/// The answer to GetTop. In short steps, it reads the records of the shards of which this node is the primary.
+///
+/// Records lie in the order of their hashes, so the beginning of a shard is a random sample of it. Each shard gets its
+/// share of the records and of the time, and what is read stands for the whole shard.
+final class TopAnswer: LongAnswer {
+    private static let maxRecords = 500_000
+    private static let maxMilliseconds: UInt64 = 1000
+
+    private struct Shard {
+        let number: Int
+        let recordCount: Int
+        let bytes: Int
+    }
+
+    private let handler: NodeHandler
+    private let requestID: UInt32
+    private let beganAt: MonotonicTime
+    /// Those that are not finished; the last one is being read.
+    private var shards: [Shard]
+    private let total: (records: Int, bytes: Int)
+    /// The records of the finished shards, read or not.
+    private var finishedCount = 0
+    private var cursor = ScanCursor.start
+    private var sizes: PrefixSizes
+
+    init(_ handler: NodeHandler, _ requestID: UInt32, now: MonotonicTime) {
+        (self.handler, self.requestID, beganAt) = (handler, requestID, now)
+        shards = (1...handler.table.shardCount).compactMap { number in
+            guard let counts = handler.withStream(number, { $0.role.isPrimary ? $0.store?.statistics : nil }),
+                counts.liveCount > 0
+            else { return nil }
+            let bytes = Planner.Memory.bytes(keys: counts.liveCount, bytes: counts.liveBytes)
+            return Shard(number: number, recordCount: counts.liveCount, bytes: bytes)
+        }
+        total = (shards.reduce(0) { $0 + $1.recordCount }, shards.reduce(0) { $0 + $1.bytes })
+        sizes = PrefixSizes(totalBytes: total.bytes)
+    }
+
+    func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
+        guard let shard = shards.last else {
+            var top = GetTopResponse(recordBytes: UInt64(total.bytes), prefixes: sizes.largest)
+            handler.node.info.reportRequests(in: &top, now: now)
+            handler.frames.response(requestID, top, to: output)
+            return true
+        }
+        let next = handler.withStores { read(shard) }
+        let dueAt = beganAt + Self.maxMilliseconds * UInt64(finishedCount + shard.recordCount) / UInt64(total.records)
+        let hasEnough = sizes.shardRecordCount * total.records > Self.maxRecords * shard.recordCount
+        if let next, sizes.shardRecordCount == 0 || now <= dueAt && !hasEnough {
+            cursor = next
+        } else {
+            sizes.endShard(recordCount: shard.recordCount)
+            finishedCount += shards.removeLast().recordCount
+            cursor = .start
+        }
+        return false
+    }
+
+    /// - Returns: where to go on; nil = at the next shard.
+    private func read(_ shard: Shard) -> ScanCursor? {
+        let store = handler.table.store(shard.number)?.takeUnretainedValue()
+        return store?.scan(from: cursor, maxBytes: .max, budget: 10 * NodeHandler.stepBudget) { record in
+            if record.kind == .live {
+                let bytes = Planner.Memory.bytes(keys: 1, bytes: record.key.count + record.value.count)
+                sizes.add(record.key, bytes: bytes, wholeShardBytes: shard.bytes)
+            }
+            return false
+        }
+    }
+}

@@ -1,0 +1,68 @@
+import ArgumentParser
+import KVSharding
+import KVWire
+import ShardKV
+
+struct TopCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "top",
+        abstract: "Show who causes the load: hot keys, busy clients, large prefixes and slow requests.",
+        discussion: """
+            The figures are estimates from samples. Rates cover the last ten seconds, and memory counts each record \
+            once, however many replicas it has. Keys can be secrets, so the token needs the permission administer.
+
+            In a terminal it refreshes every two seconds, until Ctrl-C. Otherwise, and with --json, it prints once.
+
+            EXAMPLES
+              shardkv top
+              shardkv top --node n2 --rows 20
+              shardkv top --json --watch >load.jsonl
+            """
+    )
+
+    @Flag(inversion: .prefixedNo, help: "Refresh until Ctrl-C.")
+    var watch: Bool?
+
+    @Option(help: "The most rows of each table.")
+    var rows = 8
+
+    @OptionGroup var json: JSONOption
+    @OptionGroup var options: ClientOptions
+
+    func validate() throws {
+        guard (1...100).contains(rows) else { throw ValidationError("--rows must be from 1 to 100") }
+    }
+
+    func run() async throws {
+        let isScreen = StandardStream.output.isTerminal && !json.isOn
+        let isLive = watch ?? isScreen
+        try await options.withClient { client throws(CommandFailure) in
+            var map = try await options.shardMap(of: client)
+            repeat {
+                let answers = await ask(options.node.map { [$0] } ?? map.nodeNames, client)
+                let report = TopReport(answers, rows: rows)
+                if report.failures.count == answers.count, let failure = report.failures.first {
+                    throw CommandFailure("\(failure.node): \(failure.error)")
+                }
+                let clearing = isScreen && isLive ? "\u{1b}[H\u{1b}[2J" : ""
+                try json.print(report, or: clearing + report.text)
+                guard isLive else { return }
+                try? await Task.sleep(for: .seconds(2))
+                map = (try? await options.shardMap(of: client)) ?? map
+            } while !Task.isCancelled
+        }
+    }
+
+    private func ask(_ nodes: [String], _ client: ShardKVClient) async -> [TopReport.Answer] {
+        await withTaskGroup(of: TopReport.Answer.self) { [timeout = options.plainTimeout] group in
+            for node in nodes {
+                group.addTask {
+                    do throws(ShardKVError) {
+                        return (node, .success(try await client.send(GetTopRequest(), to: node, timeout: timeout)))
+                    } catch { return (node, .failure(error)) }
+                }
+            }
+            return await group.reduce(into: []) { $0.append($1) }.sorted { NaturalOrder.precedes($0.node, $1.node) }
+        }
+    }
+}

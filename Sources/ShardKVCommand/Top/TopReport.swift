@@ -1,0 +1,145 @@
+import KVWire
+import ShardKV
+
+/// The answers of all nodes to GetTop, added up. Keys are quoted as in the shell, and shares are from 0 to 1.
+struct TopReport: Encodable {
+    typealias Answer = (node: String, result: Result<GetTopResponse, ShardKVError>)
+
+    struct Key: Encodable {
+        let key: String
+        let requestsPerSecond: Double
+        let writesPerSecond: Double
+        let share: Double
+    }
+
+    struct Client: Encodable {
+        let token: String
+        let address: String
+        let requestsPerSecond: Double
+        let share: Double
+    }
+
+    struct Prefix: Encodable {
+        let prefix: String
+        let bytes: Int
+        let share: Double
+    }
+
+    struct SlowRequest: Encodable {
+        let ageMilliseconds: UInt64
+        let durationMilliseconds: UInt64
+        let waitedFor: String
+        let node: String
+        let method: String
+        let token: String
+        let address: String
+        let key: String
+    }
+
+    struct Failure: Encodable {
+        let node: String
+        let error: String
+    }
+
+    let requestsPerSecond: Double
+    let recordBytes: Int
+    let keys: [Key]
+    let clients: [Client]
+    let prefixes: [Prefix]
+    /// The newest first.
+    let slowRequests: [SlowRequest]
+    /// The nodes whose part is missing.
+    let failures: [Failure]
+
+    /// - Parameter rows: the most in each list.
+    init(_ answers: [Answer], rows: Int) {
+        let tops = answers.compactMap { try? $0.result.get() }
+        let rate = tops.sum(\.requestsPerSecond)
+        (requestsPerSecond, recordBytes) = (rate, Int(clamping: tops.sum(\.recordBytes)))
+        keys = Dictionary(grouping: tops.flatMap(\.keys), by: \.hash).values.map { parts in
+            let sum = parts.sum(\.requestsPerSecond)
+            return Key(
+                key: Self.text(parts[0].key),
+                requestsPerSecond: sum,
+                writesPerSecond: parts.sum(\.writesPerSecond),
+                share: sum / rate
+            )
+        }.largest(rows, by: \.share)
+        clients = Dictionary(grouping: tops.flatMap(\.clients)) { [$0.token, $0.address] }.map { name, parts in
+            let sum = parts.sum(\.requestsPerSecond)
+            return Client(token: name[0], address: name[1], requestsPerSecond: sum, share: sum / rate)
+        }.largest(rows, by: \.share)
+        prefixes = Self.prefixes(tops.flatMap(\.prefixes), of: recordBytes).largest(rows, by: \.share)
+        slowRequests = answers.flatMap { node, result in
+            ((try? result.get())?.slowRequests ?? []).map {
+                SlowRequest(
+                    ageMilliseconds: $0.ageMilliseconds,
+                    durationMilliseconds: $0.durationMilliseconds,
+                    waitedFor: $0.waitedFor,
+                    node: node,
+                    method: $0.method,
+                    token: $0.token,
+                    address: $0.address,
+                    key: Self.text($0.key)
+                )
+            }
+        }.largest(rows) { -Double($0.ageMilliseconds) }
+        failures = answers.compactMap { node, result in
+            guard case .failure(let error) = result else { return nil }
+            return Failure(node: node, error: "\(error.code): \(error.replicaFailures.first?.message ?? error.message)")
+        }
+    }
+
+    /// Leaves out a prefix where a longer one has nearly all of its memory.
+    private static func prefixes(_ parts: [GetTopResponse.Prefix], of totalBytes: Int) -> [Prefix] {
+        let sizes = Dictionary(parts.map { ($0.prefix, Int(clamping: $0.bytes)) }, uniquingKeysWith: +)
+        return sizes.filter { prefix, bytes in
+            !sizes.contains { $0.key != prefix && $0.key.starts(with: prefix) && $0.value >= bytes - bytes / 20 }
+        }.map { Prefix(prefix: text($0), bytes: $1, share: min(1, Double($1) / Double(totalBytes))) }
+    }
+
+    private static func text(_ key: [UInt8]) -> String {
+        key.isEmpty ? "" : String(decoding: Quoting.reply(key), as: UTF8.self)
+    }
+
+    var text: String {
+        func whole(_ number: Double) -> String { "\(Int(number.rounded()))" }
+        func percent(_ share: Double) -> String { (100 * share).fixed(decimals: 1) + " %" }
+        func section(_ title: String, _ header: [String], _ rows: [[String]]) -> String {
+            var table = TextTable(header: header)
+            for row in rows { table.append(row) }
+            return rows.isEmpty ? "\(title): none\n" : "\(title)\n\(table.text)"
+        }
+        let keyRows = keys.map { [percent($0.share), whole($0.requestsPerSecond), whole($0.writesPerSecond), $0.key] }
+        let clientRows = clients.map { [percent($0.share), whole($0.requestsPerSecond), $0.token, $0.address] }
+        let prefixRows = prefixes.map { [percent($0.share), ByteSize(bytes: $0.bytes).description, $0.prefix] }
+        let slowRows: [[String]] = slowRequests.map {
+            [
+                "\($0.ageMilliseconds / 1000) s", "\($0.durationMilliseconds) ms", $0.waitedFor, $0.node, $0.token,
+                $0.address, $0.method, $0.key,
+            ]
+        }
+        return [
+            failures.map { "! \($0.node) is not counted: \($0.error)\n" }.joined()
+                + "\(whole(requestsPerSecond)) requests/s, \(ByteSize(bytes: recordBytes)) of records\n",
+            section("Hot keys", ["share", "requests/s", "writes/s", "key"], keyRows),
+            section("Busy clients", ["share", "requests/s", "token", "address"], clientRows),
+            section("Memory by prefix", ["share", "memory", "prefix"], prefixRows),
+            section(
+                "Slow requests",
+                ["ago", "took", "waited for", "node", "token", "address", "method", "key"],
+                slowRows
+            ),
+        ].joined(separator: "\n")
+    }
+}
+
+extension Array {
+    fileprivate func sum<Number: AdditiveArithmetic>(_ part: (Element) -> Number) -> Number {
+        reduce(.zero) { $0 + part($1) }
+    }
+
+    fileprivate func largest(_ count: Int, by size: (Element) -> Double) -> [Element] {
+        Array(sorted { size($0) > size($1) }.prefix(count))
+    }
+}
