@@ -243,14 +243,23 @@ extension Draft.Item {
 extension Kv__WriteResponse {
     /// Its encoding has no bytes, as that of the usual Set.
     fileprivate var isEmpty: Bool {
-        condition_failed | was_found == 0 && version | ticket == 0 && counter | ttl_ms_remaining == 0
-            && value.len | n_results == 0
+        condition_failed | was_found == 0 && version == 0 && value.len == 0 && fitsSetResponse
     }
+
+    /// Only the fields are set that SetResponse has too.
+    fileprivate var fitsSetResponse: Bool { ticket == 0 && counter | ttl_ms_remaining == 0 && n_results == 0 }
 }
 
 extension Draft.Response {
     /// - Returns: how many bytes protobuf-c has written.
     func pack(to bytes: UnsafeMutableRawPointer) -> Int {
-        kv__write_response__pack(self, bytes.assumingMemoryBound(to: UInt8.self))
+        let bytes = bytes.assumingMemoryBound(to: UInt8.self)
+        guard pointee.fitsSetResponse else { return kv__write_response__pack(self, bytes) }
+        // The encoding is the same, but protobuf-c visits every field of a message, set or not.
+        var short = Kv__SetResponse()
+        kv__set_response__init(&short)
+        (short.condition_failed, short.version) = (pointee.condition_failed, pointee.version)
+        (short.was_found, short.value) = (pointee.was_found, pointee.value)
+        return kv__set_response__pack(&short, bytes)
     }
 }
