@@ -15,7 +15,7 @@ from servers import small_cluster
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
 settings.load_profile("untimed")
 
-# The tests must not reach the cluster of whoever runs them.
+# The tests must not reach a developer's own cluster.
 for variable in ("URL", "SHARDMAP", "TOKEN", "TLS_CA", "TLS_CERTIFICATE", "TLS_KEY"):
     os.environ.pop(f"SHARDKV_{variable}", None)
 

@@ -31,6 +31,7 @@ MESSAGES: dict[Method, type[Message]] = {
     Method.SCAN: kv_pb2.ScanRequest,
     Method.WATCH: kv_pb2.WatchRequest,
     Method.GET_SHARD_MAP: kv_pb2.GetShardMapRequest,
+    Method.AUTHENTICATE: kv_pb2.AuthenticateRequest,
     Method.GET_VIEW: kv_pb2.GetViewRequest,
 }
 WRITES = (Method.SET, Method.DELETE, Method.INCREMENT, Method.TOUCH, Method.TRANSACT, Method.LOCK)

@@ -144,3 +144,10 @@ async def test_a_scan_that_has_begun_outlasts_an_outage(cluster: FakeCluster) ->
         with pytest.raises(ShardKVError):
             await anext(client.scan())
         assert [item.key async for item in client.scan()] == [b"key"]
+
+
+async def test_a_connection_whose_token_a_busy_node_dropped_is_replaced(cluster: FakeCluster) -> None:
+    async with await cluster.start(1), cluster.client(options=patient(token="shardkv_" + "7" * 64)) as client:
+        cluster["n1"].script = always(Refusal(StatusCode.DEADLINE_EXCEEDED), Refusal(StatusCode.UNAUTHENTICATED), b"")
+        assert await client.get("key") is None
+    assert cluster["n1"].greetings == 2

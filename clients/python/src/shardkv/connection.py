@@ -248,12 +248,23 @@ class Connection:
         self._parser.max_payload_bytes = self._max_payload_bytes = hello.max_payload_bytes or self._max_payload_bytes
         self._changed(self)
         if token := self._cluster.credentials.token:
-            # If the node does not know it, the answers to the calls behind it say so.
-            proof = kv_pb2.AuthenticateRequest(token=token).SerializeToString()
-            self.send(Method.AUTHENTICATE, [Answer(proof, Waiter())], self._cluster.options.timeout)
+            self._authenticate(token)
         unsent, self._unsent = self._unsent, []
         for method, answers, deadline in unsent:
             self.send(method, [answer for answer in answers if answer.outcome is None], deadline - monotonic())
+
+    def _authenticate(self, token: str) -> None:
+        """If the node does not know the token, the answers to the calls behind it say so."""
+
+        def close_if_shed() -> None:
+            """A busy node may drop the request. It would then refuse every call of this connection."""
+            error = answer.outcome
+            if isinstance(error, ReplicaError) and (error.is_transient or error.is_silence):
+                self.close(ReplicaError(StatusCode.UNAVAILABLE, f"the node did not check the token: {error.message}"))
+
+        answer = Answer(kv_pb2.AuthenticateRequest(token=token).SerializeToString(), Waiter())
+        answer.waiter.wake = close_if_shed
+        self.send(Method.AUTHENTICATE, [answer], self._cluster.options.timeout)
 
     def _lost(self, cause: OSError | None) -> None:
         why = tls_errors.describe(cause) if cause else "closed by the node"
