@@ -229,6 +229,7 @@ package final class NodeConnections: RequestSender {
         if gateways.isEmpty { return try connection(to: name) }
         let direct = options.gateways.isForced ? nil : try? connection(to: name)
         if let direct, direct.hasHello.load(ordering: .acquiring) { return direct }
+        if options.gateways.addresses[name] != nil { return nil }
         guard mayFallBack(name) else { return try connection(to: name) }
         for gateway in orderedGateways(for: name) {
             if let connection = gateway.state.withLock({ $0.nodes[name]?.openConnection }) { return connection }
@@ -240,7 +241,7 @@ package final class NodeConnections: RequestSender {
     /// address is right if the user gave it, or if it has worked and other nodes' addresses still do.
     private func mayFallBack(_ name: String) -> Bool {
         let given = options.gateways.addresses
-        if options.gateways.isForced { return given[name] == nil }
+        if options.gateways.isForced { return true }
         return state.withLock { state in
             guard let node = state.nodes[name], !given.values.contains(node.endpoint) else { return false }
             return !node.wasReached || !state.nodes.contains { given[$0.key] == nil && $0.value.openConnection != nil }
@@ -255,20 +256,28 @@ package final class NodeConnections: RequestSender {
 
     /// Tries the node's own address, and then the gateways, in turns until one has sent its HELLO or all have failed.
     private func findPath(to name: String, deadline: Int64) async throws(RPCError) -> NodeConnection {
-        var candidates = (options.gateways.isForced ? [] : [self]) + Array(orderedGateways(for: name))
+        // The shard map is fetched from a gateway under the gateway's own name.
+        let isGateway = options.gateways.addresses[name] != nil
+        let pools = isGateway ? [self] : (options.gateways.isForced ? [] : [self]) + Array(orderedGateways(for: name))
+        var candidates = pools.map { (pool: $0, wasSilent: false, isRedial: false) }
         var (failure, causes) = (RPCError(.unavailable, ""), [String]())
         while !candidates.isEmpty {
-            let pool = candidates.removeFirst()
+            let (pool, wasSilent, isRedial) = candidates.removeFirst()
             let turnEnd = min(deadline, NodeConnection.now + Self.headStartMilliseconds)
             do throws(RPCError) { return try await pool.open(name, deadline: turnEnd) } catch {
                 if error.code == .cancelled || NodeConnection.now >= deadline { throw error }
+                let isAtGateway = isGateway || pool !== self
                 if error.code == .deadlineExceeded {
-                    candidates.append(pool)
-                    continue
+                    candidates.append((pool, true, isRedial))
+                } else if isAtGateway, wasSilent, !isRedial {
+                    // A load balancer may have chosen a hung node, and may choose another one after the back-off.
+                    try? await Task.sleep(for: .milliseconds(2 * ConnectBackoff.firstMilliseconds))
+                    candidates.append((pool, false, true))
+                } else {
+                    causes.append(error.message)
+                    // A stranger at the node's own address is to be expected from outside the cluster's network.
+                    if isAtGateway { failure.reason = error.reason }
                 }
-                causes.append(error.message)
-                // A stranger at the node's own address is to be expected from outside the cluster's network.
-                if pool !== self { failure.reason = error.reason }
             }
         }
         failure.message = causes.joined(separator: "; ")

@@ -28,7 +28,10 @@ extension ProcessTests {
         }
 
         @Test func theReferenceClusterWorksThroughOnePortAndAFailover() async throws {
-            let cluster = try await Cluster.started()
+            var options = Cluster.Options()
+            // A restore changes the view of each shard in turn.
+            options.placement = .planned(["--shards", "6"])
+            let cluster = try await Cluster.started(options)
             let forwarder = try Link(to: cluster.port("n2"))
             let blackHole = try boundSocket()
             listen(blackHole.socket, 64)
@@ -91,6 +94,20 @@ extension ProcessTests {
             try await run("incr visits", prints: "4")
             try await run("status", exitCode: 2, prints: "no answer from n1\n")
             try await run("node may-stop n3", exitCode: 1)
+        }
+
+        @Test func aHungServerBehindALoadBalancerIsPassedOver() async throws {
+            let cluster = try await Cluster.started(.minimal(nodes: 1, shards: [[1]]))
+            let hung = try boundSocket()
+            listen(hung.socket, 8)
+            defer { close(hung.socket) }
+            let balancer = try Link(to: cluster.port("n1"))
+            // The first connection for the map, and the first one for n1.
+            balancer.state.withLock { $0.diverted = [1: hung.port, 3: hung.port] }
+            let url = "shardkv://127.0.0.1:\(balancer.port)?routed=true"
+            let status = try await shardkv("status", "--url", url, "--timeout", "60s")
+            #expect(status.exitCode == 0, "\(status.errors)\n\(cluster.logs)")
+            #expect(balancer.state.withLock { $0.connections } == 4)
         }
 
         @Test func aClientReturnsToANodesOwnAddress() async throws {

@@ -16,6 +16,8 @@ final class Link: ServerProxy {
         /// How many connections have come, and how many bytes for the target.
         var connections = 0
         var bytes = 0
+        /// The connections with these numbers, counted from 1, go to other ports, as at a load balancer.
+        var diverted: [Int: Int] = [:]
     }
 
     let port: Int
@@ -30,7 +32,8 @@ final class Link: ServerProxy {
             while case let accepted = accept(listener, nil, nil), accepted >= 0 {
                 let near = RawConnection(accepted: accepted)
                 self?.state.withLock { $0.connections += 1 }
-                if let far = try? RawConnection(target) { self?.connect(near, far) }
+                let diverted = self?.state.withLock { $0.diverted[$0.connections] }
+                if let far = try? RawConnection(diverted ?? target) { self?.connect(near, far) }
             }
         }
     }
