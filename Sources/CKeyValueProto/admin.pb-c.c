@@ -97,6 +97,51 @@ void   kv__get_status_response__free_unpacked
   assert(message->base.descriptor == &kv__get_status_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__etcd_member__init
+                     (Kv__EtcdMember         *message)
+{
+  static const Kv__EtcdMember init_value = KV__ETCD_MEMBER__INIT;
+  *message = init_value;
+}
+size_t kv__etcd_member__get_packed_size
+                     (const Kv__EtcdMember *message)
+{
+  assert(message->base.descriptor == &kv__etcd_member__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__etcd_member__pack
+                     (const Kv__EtcdMember *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__etcd_member__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__etcd_member__pack_to_buffer
+                     (const Kv__EtcdMember *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__etcd_member__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__EtcdMember *
+       kv__etcd_member__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__EtcdMember *)
+     protobuf_c_message_unpack (&kv__etcd_member__descriptor,
+                                allocator, len, data);
+}
+void   kv__etcd_member__free_unpacked
+                     (Kv__EtcdMember *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__etcd_member__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__problem_report__init
                      (Kv__ProblemReport         *message)
 {
@@ -802,7 +847,7 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[19] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[22] =
 {
   {
     "node",
@@ -1032,11 +1077,50 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_planned",
+    23,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusResponse, is_planned),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_disk",
+    24,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusResponse, has_disk),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "etcd_members",
+    25,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetStatusResponse, n_etcd_members),
+    offsetof(Kv__GetStatusResponse, etcd_members),
+    &kv__etcd_member__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
   10,   /* field[10] = cluster */
   12,   /* field[12] = connections */
   9,   /* field[9] = draining */
+  21,   /* field[21] = etcd_members */
+  20,   /* field[20] = has_disk */
+  19,   /* field[19] = is_planned */
   15,   /* field[15] = load */
   2,   /* field[2] = map_epoch */
   8,   /* field[8] = map_error */
@@ -1060,7 +1144,7 @@ static const ProtobufCIntRange kv__get_status_response__number_ranges[4 + 1] =
   { 12, 10 },
   { 15, 12 },
   { 17, 13 },
-  { 0, 19 }
+  { 0, 22 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -1070,11 +1154,101 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  19,
+  22,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
   4,  kv__get_status_response__number_ranges,
   (ProtobufCMessageInit) kv__get_status_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__etcd_member__field_descriptors[5] =
+{
+  {
+    "id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EtcdMember, id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "name",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EtcdMember, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "address",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EtcdMember, address),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "failure",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EtcdMember, failure),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_unlisted",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EtcdMember, is_unlisted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__etcd_member__field_indices_by_name[] = {
+  2,   /* field[2] = address */
+  3,   /* field[3] = failure */
+  0,   /* field[0] = id */
+  4,   /* field[4] = is_unlisted */
+  1,   /* field[1] = name */
+};
+static const ProtobufCIntRange kv__etcd_member__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor kv__etcd_member__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.EtcdMember",
+  "EtcdMember",
+  "Kv__EtcdMember",
+  "kv",
+  sizeof(Kv__EtcdMember),
+  5,
+  kv__etcd_member__field_descriptors,
+  kv__etcd_member__field_indices_by_name,
+  1,  kv__etcd_member__number_ranges,
+  (ProtobufCMessageInit) kv__etcd_member__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__problem_report__field_descriptors[7] =
@@ -2494,7 +2668,7 @@ const ProtobufCMessageDescriptor kv__recover_request__descriptor =
   (ProtobufCMessageInit) kv__recover_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__recover_response__field_descriptors[2] =
+static const ProtobufCFieldDescriptor kv__recover_response__field_descriptors[3] =
 {
   {
     "message",
@@ -2520,15 +2694,28 @@ static const ProtobufCFieldDescriptor kv__recover_response__field_descriptors[2]
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "outcome",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RecoverResponse, outcome),
+    &kv__recovery_outcome__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__recover_response__field_indices_by_name[] = {
   1,   /* field[1] = applies */
   0,   /* field[0] = message */
+  2,   /* field[2] = outcome */
 };
 static const ProtobufCIntRange kv__recover_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor kv__recover_response__descriptor =
 {
@@ -2538,7 +2725,7 @@ const ProtobufCMessageDescriptor kv__recover_response__descriptor =
   "Kv__RecoverResponse",
   "kv",
   sizeof(Kv__RecoverResponse),
-  2,
+  3,
   kv__recover_response__field_descriptors,
   kv__recover_response__field_indices_by_name,
   1,  kv__recover_response__number_ranges,
@@ -2646,6 +2833,44 @@ const ProtobufCEnumDescriptor kv__shard_state__descriptor =
   kv__shard_state__enum_values_by_name,
   1,
   kv__shard_state__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue kv__recovery_outcome__enum_values_by_number[7] =
+{
+  { "NO_RECOVERY", "KV__RECOVERY_OUTCOME__NO_RECOVERY", 0 },
+  { "NOTHING_LOST", "KV__RECOVERY_OUTCOME__NOTHING_LOST", 1 },
+  { "STILL_WAITS", "KV__RECOVERY_OUTCOME__STILL_WAITS", 2 },
+  { "RECENT_WRITES_LOST", "KV__RECOVERY_OUTCOME__RECENT_WRITES_LOST", 3 },
+  { "OLDER_COPY", "KV__RECOVERY_OUTCOME__OLDER_COPY", 4 },
+  { "INCOMPLETE_COPY", "KV__RECOVERY_OUTCOME__INCOMPLETE_COPY", 5 },
+  { "ALL_LOST", "KV__RECOVERY_OUTCOME__ALL_LOST", 6 },
+};
+static const ProtobufCIntRange kv__recovery_outcome__value_ranges[] = {
+{0, 0},{0, 7}
+};
+static const ProtobufCEnumValueIndex kv__recovery_outcome__enum_values_by_name[7] =
+{
+  { "ALL_LOST", 6 },
+  { "INCOMPLETE_COPY", 5 },
+  { "NOTHING_LOST", 1 },
+  { "NO_RECOVERY", 0 },
+  { "OLDER_COPY", 4 },
+  { "RECENT_WRITES_LOST", 3 },
+  { "STILL_WAITS", 2 },
+};
+const ProtobufCEnumDescriptor kv__recovery_outcome__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "kv.RecoveryOutcome",
+  "RecoveryOutcome",
+  "Kv__RecoveryOutcome",
+  "kv",
+  7,
+  kv__recovery_outcome__enum_values_by_number,
+  7,
+  kv__recovery_outcome__enum_values_by_name,
+  1,
+  kv__recovery_outcome__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
 static const ProtobufCMethodDescriptor kv__admin__method_descriptors[5] =

@@ -18,6 +18,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Kv__GetStatusRequest Kv__GetStatusRequest;
 typedef struct Kv__GetStatusResponse Kv__GetStatusResponse;
+typedef struct Kv__EtcdMember Kv__EtcdMember;
 typedef struct Kv__ProblemReport Kv__ProblemReport;
 typedef struct Kv__PeerStatus Kv__PeerStatus;
 typedef struct Kv__LoadSample Kv__LoadSample;
@@ -60,6 +61,25 @@ typedef enum _Kv__ShardState {
   KV__SHARD_STATE__WAITING = 4
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_STATE)
 } Kv__ShardState;
+/*
+ * What a recovery does to a shard. A greater number is worse.
+ */
+typedef enum _Kv__RecoveryOutcome {
+  /*
+   * The request does not apply, or is an acknowledgement.
+   */
+  KV__RECOVERY_OUTCOME__NO_RECOVERY = 0,
+  KV__RECOVERY_OUTCOME__NOTHING_LOST = 1,
+  /*
+   * The shard then waits for another node or disk.
+   */
+  KV__RECOVERY_OUTCOME__STILL_WAITS = 2,
+  KV__RECOVERY_OUTCOME__RECENT_WRITES_LOST = 3,
+  KV__RECOVERY_OUTCOME__OLDER_COPY = 4,
+  KV__RECOVERY_OUTCOME__INCOMPLETE_COPY = 5,
+  KV__RECOVERY_OUTCOME__ALL_LOST = 6
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__RECOVERY_OUTCOME)
+} Kv__RecoveryOutcome;
 
 /* --- messages --- */
 
@@ -137,10 +157,52 @@ struct  Kv__GetStatusResponse
    * --max-memory; 0 = unlimited. memory_limit_bytes is the share that records may take.
    */
   uint64_t memory_budget_bytes;
+  /*
+   * The planner places the shards, and not a map file.
+   */
+  protobuf_c_boolean is_planned;
+  /*
+   * The node has a data directory.
+   */
+  protobuf_c_boolean has_disk;
+  /*
+   * The voting members of etcd at this node's last probe. Empty = the registry is a directory, or they are unknown.
+   */
+  size_t n_etcd_members;
+  Kv__EtcdMember **etcd_members;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL }
+
+
+struct  Kv__EtcdMember
+{
+  ProtobufCMessage base;
+  /*
+   * In hexadecimal, as etcdctl prints it.
+   */
+  char *id;
+  /*
+   * The id, if the member has never started.
+   */
+  char *name;
+  /*
+   * HOST:PORT.
+   */
+  char *address;
+  /*
+   * Why the member does not count for etcd's quorum; empty = it is healthy.
+   */
+  char *failure;
+  /*
+   * No address of this node's --registry leads to the member.
+   */
+  protobuf_c_boolean is_unlisted;
+};
+#define KV__ETCD_MEMBER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__etcd_member__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -527,10 +589,11 @@ struct  Kv__RecoverResponse
    * It changes something.
    */
   protobuf_c_boolean applies;
+  Kv__RecoveryOutcome outcome;
 };
 #define KV__RECOVER_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__recover_response__descriptor) \
-    , (char *)protobuf_c_empty_string, 0 }
+    , (char *)protobuf_c_empty_string, 0, KV__RECOVERY_OUTCOME__NO_RECOVERY }
 
 
 /*
@@ -594,6 +657,25 @@ Kv__GetStatusResponse *
                       const uint8_t       *data);
 void   kv__get_status_response__free_unpacked
                      (Kv__GetStatusResponse *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__EtcdMember methods */
+void   kv__etcd_member__init
+                     (Kv__EtcdMember         *message);
+size_t kv__etcd_member__get_packed_size
+                     (const Kv__EtcdMember   *message);
+size_t kv__etcd_member__pack
+                     (const Kv__EtcdMember   *message,
+                      uint8_t             *out);
+size_t kv__etcd_member__pack_to_buffer
+                     (const Kv__EtcdMember   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__EtcdMember *
+       kv__etcd_member__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__etcd_member__free_unpacked
+                     (Kv__EtcdMember *message,
                       ProtobufCAllocator *allocator);
 /* Kv__ProblemReport methods */
 void   kv__problem_report__init
@@ -881,6 +963,9 @@ typedef void (*Kv__GetStatusRequest_Closure)
 typedef void (*Kv__GetStatusResponse_Closure)
                  (const Kv__GetStatusResponse *message,
                   void *closure_data);
+typedef void (*Kv__EtcdMember_Closure)
+                 (const Kv__EtcdMember *message,
+                  void *closure_data);
 typedef void (*Kv__ProblemReport_Closure)
                  (const Kv__ProblemReport *message,
                   void *closure_data);
@@ -999,8 +1084,10 @@ void kv__admin__get_top(ProtobufCService *service,
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    kv__shard_state__descriptor;
+extern const ProtobufCEnumDescriptor    kv__recovery_outcome__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__etcd_member__descriptor;
 extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__peer_status__descriptor;
 extern const ProtobufCMessageDescriptor kv__load_sample__descriptor;

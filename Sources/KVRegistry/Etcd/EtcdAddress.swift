@@ -19,7 +19,7 @@ package struct EtcdAddress: Sendable, Hashable, CustomStringConvertible {
         let hosts = rest.prefix { $0 != "/" }
         let path = rest.dropFirst(hosts.count).split(separator: "/").joined(separator: "/")
         prefix = path.isEmpty ? "shardkv" : path
-        endpoints = hosts.split(separator: ",", omittingEmptySubsequences: false).compactMap(Self.endpoint)
+        endpoints = hosts.split(separator: ",", omittingEmptySubsequences: false).compactMap(Self.endpoint(_:))
         guard !hosts.isEmpty, endpoints.count == hosts.count(where: { $0 == "," }) + 1 else {
             throw RegistryError(
                 .unusable,
@@ -30,6 +30,11 @@ package struct EtcdAddress: Sendable, Hashable, CustomStringConvertible {
 
     package var description: String {
         "\(Self.scheme)\(endpoints.map(\.description).joined(separator: ","))/\(prefix)"
+    }
+
+    /// Reads `http://HOST:PORT` or `https://HOST:PORT`.
+    static func endpoint(ofURL url: String) -> Endpoint? {
+        url.split(separator: "/").dropFirst().first.flatMap { endpoint($0) }
     }
 
     private static func endpoint(_ text: Substring) -> Endpoint? {

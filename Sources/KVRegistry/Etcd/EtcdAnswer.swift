@@ -4,12 +4,29 @@
     internal import Foundation
 #endif
 
-/// What the registry reads of etcd's answers: to a range, a transaction or a watch, or an error. etcd leaves out each
-/// field that has its default value.
+/// What the registry reads of etcd's answers: to a range, a transaction, a watch or a probe, or an error. etcd leaves
+/// out each field that has its default value.
 struct EtcdAnswer: Decodable {
     struct Header: Decodable {
         let revision: String?
         let raftTerm: String?
+        let memberId: String?
+    }
+
+    struct Member: Decodable {
+        private enum CodingKeys: String, CodingKey {
+            case id = "ID"
+            case name, peerURLs, clientURLs, isLearner
+        }
+
+        let id: String
+        let name: String?
+        let peerURLs: [String]?
+        let clientURLs: [String]?
+        let isLearner: Bool?
+
+        /// Where the member serves clients; empty = it has never started.
+        var endpoints: [EtcdAddress.Endpoint] { (clientURLs ?? []).compactMap(EtcdAddress.endpoint(ofURL:)) }
     }
 
     struct Pair: Codable {
@@ -39,6 +56,9 @@ struct EtcdAnswer: Decodable {
     let succeeded: Bool?
     let responses: [Response]?
     let result: Watched?
+    let members: [Member]?
+    /// In a member's status: the id of its leader; nil = it has none.
+    let leader: String?
     /// An error's gRPC status code and message. Before version 3.6, the field `error` repeats the message.
     let code: Int?
     let message: String?

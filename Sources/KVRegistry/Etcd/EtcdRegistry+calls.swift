@@ -90,7 +90,7 @@ extension EtcdRegistry {
         }
     }
 
-    private static func reply(to post: HTTPPost, timeout: Duration) async -> EtcdCall.Reply {
+    static func reply(to post: HTTPPost, timeout: Duration) async -> EtcdCall.Reply {
         let (endpoint, path) = (post.endpoint, post.path)
         var content = ByteBuffer()
         let status: UInt

@@ -65,3 +65,29 @@ public enum ShardState: UInt8, Sendable, CaseIterable {
         }
     }
 }
+
+/// What a recovery does to a shard. A greater number is worse.
+public enum RecoveryOutcome: UInt8, Sendable, CaseIterable {
+    /// The request does not apply, or is an acknowledgement.
+    case noRecovery = 0
+    case nothingLost = 1
+    /// The shard then waits for another node or disk.
+    case stillWaits = 2
+    case recentWritesLost = 3
+    case olderCopy = 4
+    case incompleteCopy = 5
+    case allLost = 6
+
+    /// A value that this version does not know counts as the first one.
+    @inlinable public init(_ value: Kv__RecoveryOutcome) {
+        switch value.rawValue {
+        case 1: self = .nothingLost
+        case 2: self = .stillWaits
+        case 3: self = .recentWritesLost
+        case 4: self = .olderCopy
+        case 5: self = .incompleteCopy
+        case 6: self = .allLost
+        default: self = .noRecovery
+        }
+    }
+}

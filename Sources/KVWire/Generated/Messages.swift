@@ -2101,6 +2101,12 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var memoryParts: [MemoryPart]
     /// --max-memory; 0 = unlimited. memory_limit_bytes is the share that records may take.
     package var memoryBudgetBytes: Int
+    /// The planner places the shards, and not a map file.
+    package var isPlanned: Bool
+    /// The node has a data directory.
+    package var hasDisk: Bool
+    /// The voting members of etcd at this node's last probe. Empty = the registry is a directory, or they are unknown.
+    package var etcdMembers: [EtcdMember]
 
     package init(
         node: String = "",
@@ -2121,7 +2127,10 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         load: [LoadSample] = [],
         settings: SettingsReport? = nil,
         memoryParts: [MemoryPart] = [],
-        memoryBudgetBytes: Int = 0
+        memoryBudgetBytes: Int = 0,
+        isPlanned: Bool = false,
+        hasDisk: Bool = false,
+        etcdMembers: [EtcdMember] = []
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -2142,6 +2151,9 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.settings = settings
         self.memoryParts = memoryParts
         self.memoryBudgetBytes = memoryBudgetBytes
+        self.isPlanned = isPlanned
+        self.hasDisk = hasDisk
+        self.etcdMembers = etcdMembers
     }
 
     package init(_ message: Kv__GetStatusResponse) {
@@ -2164,10 +2176,13 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.settings = message.settings == nil ? nil : SettingsReport(message.settings!.pointee)
         self.memoryParts = UnsafeBufferPointer(start: message.memory_parts, count: message.n_memory_parts).map { MemoryPart($0!.pointee) }
         self.memoryBudgetBytes = Int(clamping: message.memory_budget_bytes)
+        self.isPlanned = message.is_planned != 0
+        self.hasDisk = message.has_disk != 0
+        self.etcdMembers = UnsafeBufferPointer(start: message.etcd_members, count: message.n_etcd_members).map { EtcdMember($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 149
+        var count = 162
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -2185,6 +2200,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         count += self.settings?.maxEncodedBytes ?? 0
         count += 7 * self.memoryParts.count
         for element in self.memoryParts { count += element.maxEncodedBytes }
+        count += 7 * self.etcdMembers.count
+        for element in self.etcdMembers { count += element.maxEncodedBytes }
         return count
     }
 
@@ -2224,6 +2241,74 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.n_memory_parts = self.memoryParts.count
         message.memory_parts = arena.list(self.memoryParts) { element, arena in element.stored(in: &arena) }
         message.memory_budget_bytes = UInt64(clamping: self.memoryBudgetBytes)
+        message.is_planned = self.isPlanned ? 1 : 0
+        message.has_disk = self.hasDisk ? 1 : 0
+        message.n_etcd_members = self.etcdMembers.count
+        message.etcd_members = arena.list(self.etcdMembers) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+package struct EtcdMember: GeneratedMessage, Hashable {
+    /// In hexadecimal, as etcdctl prints it.
+    package var id: String
+    /// The id, if the member has never started.
+    package var name: String
+    /// HOST:PORT.
+    package var address: String
+    /// Why the member does not count for etcd's quorum; empty = it is healthy.
+    package var failure: String
+    /// No address of this node's --registry leads to the member.
+    package var isUnlisted: Bool
+
+    package init(
+        id: String = "",
+        name: String = "",
+        address: String = "",
+        failure: String = "",
+        isUnlisted: Bool = false
+    ) {
+        self.id = id
+        self.name = name
+        self.address = address
+        self.failure = failure
+        self.isUnlisted = isUnlisted
+    }
+
+    package init(_ message: Kv__EtcdMember) {
+        self.id = String(cString: message.id!)
+        self.name = String(cString: message.name!)
+        self.address = String(cString: message.address!)
+        self.failure = String(cString: message.failure!)
+        self.isUnlisted = message.is_unlisted != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 31
+        count += self.id.utf8.count
+        count += self.name.utf8.count
+        count += self.address.utf8.count
+        count += self.failure.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__EtcdMember {
+        var message = Kv__EtcdMember()
+        kv__etcd_member__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__EtcdMember {
+        var message = Self.blank
+        message.id = arena.text(self.id)
+        message.name = arena.text(self.name)
+        message.address = arena.text(self.address)
+        message.failure = arena.text(self.failure)
+        message.is_unlisted = self.isUnlisted ? 1 : 0
         return message
     }
 }
@@ -3184,22 +3269,26 @@ package struct RecoverResponse: GeneratedMessage, Hashable {
     package var text: String
     /// It changes something.
     package var applies: Bool
+    package var outcome: RecoveryOutcome
 
     package init(
         text: String = "",
-        applies: Bool = false
+        applies: Bool = false,
+        outcome: RecoveryOutcome = .noRecovery
     ) {
         self.text = text
         self.applies = applies
+        self.outcome = outcome
     }
 
     package init(_ message: Kv__RecoverResponse) {
         self.text = String(cString: message.message!)
         self.applies = message.applies != 0
+        self.outcome = RecoveryOutcome(message.outcome)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 10
+        var count = 14
         count += self.text.utf8.count
         return count
     }
@@ -3218,6 +3307,7 @@ package struct RecoverResponse: GeneratedMessage, Hashable {
         var message = Self.blank
         message.message = arena.text(self.text)
         message.applies = self.applies ? 1 : 0
+        message.outcome = Kv__RecoveryOutcome(UInt32(self.outcome.rawValue))
         return message
     }
 }

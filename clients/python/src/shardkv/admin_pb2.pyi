@@ -6,10 +6,17 @@ from google.protobuf import message as _message
 from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 ABSENT: ShardState
+ALL_LOST: RecoveryOutcome
 DESCRIPTOR: _descriptor.FileDescriptor
+INCOMPLETE_COPY: RecoveryOutcome
 JOINING: ShardState
 LEAVING: ShardState
+NOTHING_LOST: RecoveryOutcome
+NO_RECOVERY: RecoveryOutcome
+OLDER_COPY: RecoveryOutcome
+RECENT_WRITES_LOST: RecoveryOutcome
 SERVING: ShardState
+STILL_WAITS: RecoveryOutcome
 WAITING: ShardState
 
 class ChangeSettingsRequest(_message.Message):
@@ -40,6 +47,20 @@ class ConnectionUsage(_message.Message):
     turned_away: int
     def __init__(self, count: _Optional[int] = ..., limit: _Optional[int] = ..., reserved: _Optional[int] = ..., bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., ended_for_memory: _Optional[int] = ..., turned_away: _Optional[int] = ...) -> None: ...
 
+class EtcdMember(_message.Message):
+    __slots__ = ["address", "failure", "id", "is_unlisted", "name"]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    IS_UNLISTED_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    address: str
+    failure: str
+    id: str
+    is_unlisted: bool
+    name: str
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., failure: _Optional[str] = ..., is_unlisted: bool = ...) -> None: ...
+
 class GetStatusRequest(_message.Message):
     __slots__ = ["node", "with_load"]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -49,10 +70,13 @@ class GetStatusRequest(_message.Message):
     def __init__(self, with_load: bool = ..., node: _Optional[str] = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["cluster", "connections", "draining", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "settings", "shards", "uptime_ms"]
+    __slots__ = ["cluster", "connections", "draining", "etcd_members", "has_disk", "is_planned", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "settings", "shards", "uptime_ms"]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
+    ETCD_MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    HAS_DISK_FIELD_NUMBER: _ClassVar[int]
+    IS_PLANNED_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
     MAP_EPOCH_FIELD_NUMBER: _ClassVar[int]
     MAP_ERROR_FIELD_NUMBER: _ClassVar[int]
@@ -72,6 +96,9 @@ class GetStatusResponse(_message.Message):
     cluster: str
     connections: ConnectionUsage
     draining: bool
+    etcd_members: _containers.RepeatedCompositeFieldContainer[EtcdMember]
+    has_disk: bool
+    is_planned: bool
     load: _containers.RepeatedCompositeFieldContainer[LoadSample]
     map_epoch: int
     map_error: str
@@ -88,7 +115,7 @@ class GetStatusResponse(_message.Message):
     settings: Settings
     shards: _containers.RepeatedCompositeFieldContainer[ShardStatus]
     uptime_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ...) -> None: ...
 
 class GetTopRequest(_message.Message):
     __slots__ = ["node"]
@@ -245,12 +272,14 @@ class RecoverRequest(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., without: _Optional[str] = ..., confirmed: bool = ..., acknowledged_view: _Optional[int] = ..., without_disks: bool = ..., node: _Optional[str] = ...) -> None: ...
 
 class RecoverResponse(_message.Message):
-    __slots__ = ["applies", "message"]
+    __slots__ = ["applies", "message", "outcome"]
     APPLIES_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
     applies: bool
     message: str
-    def __init__(self, message: _Optional[str] = ..., applies: bool = ...) -> None: ...
+    outcome: RecoveryOutcome
+    def __init__(self, message: _Optional[str] = ..., applies: bool = ..., outcome: _Optional[_Union[RecoveryOutcome, str]] = ...) -> None: ...
 
 class Settings(_message.Message):
     __slots__ = ["durability", "max_key_bytes", "max_value_bytes", "revision"]
@@ -299,4 +328,7 @@ class ShardStatus(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., ids_refused_ms: _Optional[int] = ...) -> None: ...
 
 class ShardState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class RecoveryOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []

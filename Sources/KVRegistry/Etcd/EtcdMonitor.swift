@@ -1,0 +1,97 @@
+/// Finds the voting members of etcd, and probes each of them.
+///
+/// The list comes from etcd, so it has members that were added later, and lacks those that were removed.
+package struct EtcdMonitor: Sendable {
+    package struct Member: Sendable, Hashable {
+        /// In hexadecimal, as `etcdctl` prints it.
+        package let id: String
+        /// The id, if the member has never started.
+        package let name: String
+        /// `HOST:PORT`.
+        package let address: String
+        /// Why the member does not count for the quorum; nil = it is healthy.
+        package let failure: String?
+        /// No address of the registry leads to the member.
+        package let isUnlisted: Bool
+    }
+
+    private typealias Endpoint = EtcdAddress.Endpoint
+    private typealias Replies = [Endpoint: EtcdCall.Reply]
+
+    /// The time from one probe to the next. It and the timeout are shorter than the life of an idle connection, so
+    /// probes need no new TLS handshakes.
+    package static let interval = Duration.seconds(3)
+    private static let timeout = Duration.seconds(4)
+    private static let statusPath = "/v3/maintenance/status"
+
+    private let listed: [Endpoint]
+    private let tls: EtcdRegistry.TLS?
+    private var pools: [Endpoint: ConnectionPool] = [:]
+    /// The last list that etcd gave. It stays while etcd does not answer.
+    private var voters: [EtcdAnswer.Member] = []
+
+    package init(_ registry: EtcdRegistry) {
+        listed = registry.endpoints
+        tls = registry.tls
+    }
+
+    /// - Returns: the members, sorted by name; empty = etcd has never listed them.
+    package mutating func probe() async -> [Member] {
+        var replies = await ask(listed, Self.statusPath)
+        let answering = listed.filter { replies[$0]?.answer != nil }
+        // A member without a leader may have a stale list.
+        if let source = answering.first(where: { replies[$0]?.answer?.leader != nil }),
+            let members = await ask([source], "/v3/cluster/member/list")[source]?.answer?.members
+        {
+            voters = members.filter { $0.isLearner != true }
+        }
+        let found = Set(replies.values.compactMap { $0.answer?.header?.memberId })
+        let others = voters.filter { !found.contains($0.id) }.flatMap(\.endpoints).filter { replies[$0] == nil }
+        replies.merge(await ask(others, Self.statusPath)) { first, _ in first }
+        pools = pools.filter { replies[$0.key] != nil }
+        // An address that no member advertises may be a load balancer, which leads to all members.
+        let isBalanced = !Set(answering).isSubset(of: voters.flatMap(\.endpoints))
+        return voters.map { member($0, replies, isBalanced: isBalanced) }.sorted { ($0.name, $0.id) < ($1.name, $1.id) }
+    }
+
+    private func member(_ voter: EtcdAnswer.Member, _ replies: Replies, isBalanced: Bool) -> Member {
+        let id = UInt64(voter.id).map { String($0, radix: 16) } ?? voter.id
+        let endpoints = voter.endpoints + (voter.peerURLs ?? []).compactMap(EtcdAddress.endpoint(ofURL:))
+        // A member may advertise an address that is valid only on its own host.
+        let address = endpoints.first { !["localhost", "127.0.0.1", "::1", "0.0.0.0"].contains($0.host) }
+        return Member(
+            id: id,
+            name: voter.name ?? id,
+            address: (address ?? endpoints.first)?.description ?? "",
+            failure: Self.failure(of: voter, replies),
+            isUnlisted: !isBalanced && !voter.endpoints.contains(where: listed.contains)
+        )
+    }
+
+    private static func failure(of voter: EtcdAnswer.Member, _ replies: Replies) -> String? {
+        if let status = replies.values.compactMap(\.answer).first(where: { $0.header?.memberId == voter.id }) {
+            return status.leader == nil ? "it has no leader" : nil
+        }
+        guard let reply = voter.endpoints.compactMap({ replies[$0] }).first else { return "it has never started" }
+        switch reply {
+        case .answer: return "another member answers at its address"
+        case .invalid(let error), .refused(let error): return error.message
+        case .unsent(let message), .lost(let message), .interrupted(let message): return message
+        }
+    }
+
+    private mutating func ask(_ endpoints: [Endpoint], _ path: String) async -> Replies {
+        for endpoint in endpoints where pools[endpoint] == nil { pools[endpoint] = ConnectionPool() }
+        let posts = endpoints.map { HTTPPost(endpoint: $0, tls: tls, path: path, body: "{}", pool: pools[$0]) }
+        return await withTaskGroup(of: (Endpoint, EtcdCall.Reply).self) { group in
+            for post in posts {
+                group.addTask { (post.endpoint, await EtcdRegistry.reply(to: post, timeout: Self.timeout)) }
+            }
+            return await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
+        }
+    }
+}
+
+extension EtcdCall.Reply {
+    fileprivate var answer: EtcdAnswer? { if case .answer(let answer) = self { answer } else { nil } }
+}
