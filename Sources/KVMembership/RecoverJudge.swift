@@ -23,7 +23,8 @@ struct RecoverJudge {
             return (RecoverResponse(text: "\(shard) no longer reports its loss", applies: true), next)
         }
         next.recovery?.writeOff(request.node.isEmpty ? nil : request.node, known)
-        return (RecoverResponse(text: consequence(for: next), applies: true), next)
+        let (outcome, text) = consequence(for: next)
+        return (RecoverResponse(text: text, applies: true, outcome: outcome), next)
     }
 
     private func objection(through view: UInt64) -> String? {
@@ -53,29 +54,30 @@ struct RecoverJudge {
             : "\(shard) goes on with \(serving.listed); nothing to do"
     }
 
-    private func consequence(for replica: Replica) -> String {
-        guard let plan = replica.recovery?.plan, let view = replica.view else { return "" }
+    /// The text does not name the shard, so that the command can print it once for many shards.
+    private func consequence(for replica: Replica) -> (RecoveryOutcome, String) {
+        guard let plan = replica.recovery?.plan, let view = replica.view else { return (.noRecovery, "") }
         guard plan.awaited.isEmpty, let winner = plan.winner else {
-            return "\(shard) then waits for \(plan.awaited.listed): what is not there is lost"
+            return (.stillWaits, "then waits for \(plan.awaited.listed); what is not there is lost")
         }
         if !plan.missingDisks.isEmpty {
-            return "\(shard) then waits for the missing disk of \(plan.missingDisks.listed)"
+            return (.stillWaits, "then waits for the missing disk of \(plan.missingDisks.listed)")
         }
-        let older = "no other node has all records of \(shard): it goes on with OLDER ones, from"
+        let older = "no other node has all records, so the shard goes on with OLDER ones, from"
         switch winner.loss {
-        case nil: return "\(shard) goes on with the copy of \(winner.node), which has every acknowledged write"
+        case nil: return (.nothingLost, "goes on with the copy of \(winner.node), which has every acknowledged write")
         case .recentWrites?:
-            return
-                "\(shard) goes on with the disk of \(winner.node): it has all durable writes, and may lack the other "
-                + "ones of the last second"
+            let lack = "has all durable writes, and may lack the other ones of the last second"
+            return (.recentWritesLost, "goes on with the disk of \(winner.node), which \(lack)")
         case .olderCopy?:
             let left = view.former.first { $0.replica.node == winner.node && $0.leftIn > 0 }
             let age = left.map { "which was complete until \(self.age(of: $0)) ago" } ?? "whose age is unknown"
-            return "\(older) the copy of \(winner.node), \(age); what was written later is lost"
+            return (.olderCopy, "\(older) the copy of \(winner.node), \(age); what was written later is lost")
         case .mixedCopy?:
-            return "\(older) an incomplete copy on \(winner.node); what it lacks is lost, and transactions may be torn"
+            let damage = "what it lacks is lost, and transactions may be torn"
+            return (.incompleteCopy, "\(older) an incomplete copy on \(winner.node); \(damage)")
         case .everything?:
-            return "no other node has a copy of \(shard): it begins EMPTY, and all of its records are lost"
+            return (.allLost, "no other node has a copy, so the shard begins EMPTY, and all of its records are lost")
         }
     }
 

@@ -47,6 +47,7 @@ extension Node {
             peers: membership { $0.peers }
         )
         status.connections = statusInputs.connections
+        (status.isPlanned, status.hasDisk, status.etcdMembers) = (policy != nil, log != nil, statusInputs.etcdMembers)
         status.settings = settings.report
         (status.memoryParts, status.memoryBudgetBytes) = (budget.parts, budget.totalBytes)
         return status
@@ -68,7 +69,13 @@ extension Node {
     private var memoryProblem: Problem? {
         let percent = memoryPercent
         guard percent >= 90 else { return nil }
-        return .memoryFull(at: name, percent: percent, isFull: !hasRoom, cause: oversizedShard)
+        return .memoryFull(
+            at: name,
+            percent: percent,
+            isFull: !hasRoom,
+            cause: oversizedShard,
+            isPlanned: policy != nil
+        )
     }
 
     /// The shard that has over a quarter of this node's records, and several times as much as most other shards have.
@@ -96,6 +103,9 @@ extension Node {
     package func setProblems(_ problems: [Problem], from source: String) {
         info.statusInputs.withLock { $0.problems[source] = problems }
     }
+
+    /// The result of the last probe of etcd, for the node's status.
+    package func setEtcdMembers(_ members: [EtcdMember]) { info.statusInputs.withLock { $0.etcdMembers = members } }
 
     /// What the node's connections hold, for its status.
     package func setConnections(_ usage: ConnectionUsage) {

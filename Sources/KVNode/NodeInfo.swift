@@ -14,6 +14,7 @@ final class NodeInfo: Sendable {
         /// What the last round of the planner has left undone.
         var plannerProblems: [Problem] = []
         var connections = ConnectionUsage()
+        var etcdMembers: [EtcdMember] = []
     }
 
     let serverVersion: String

@@ -318,6 +318,9 @@ package final class NodeServer: Sendable {
     package func run(_ signals: ServerSignals) async throws(ShutdownFailure) {
         signals.beginServing()
         let manager = ServiceManager()
+        // The exit does not wait for this task, because a connection attempt to a dead host cannot be cancelled.
+        let etcdProbes = Task { await self.probeEtcd() }
+        defer { etcdProbes.cancel() }
         let lastCopies = await withTaskGroup(of: Void.self) { group in
             group.addTask {
                 let memory = MemoryFollower(self.configuration.memory)
@@ -389,6 +392,25 @@ package final class NodeServer: Sendable {
             try await membership.registry.check()
             node.setRegistryFailure(nil)
         } catch { node.setRegistryFailure(error.message) }
+    }
+
+    private func probeEtcd() async {
+        guard let etcd = membership.registry as? EtcdRegistry else { return }
+        var monitor = EtcdMonitor(etcd)
+        while !Task.isCancelled {
+            let next = ContinuousClock.now + EtcdMonitor.interval
+            let members = await monitor.probe().map {
+                EtcdMember(
+                    id: $0.id,
+                    name: $0.name,
+                    address: $0.address,
+                    failure: $0.failure ?? "",
+                    isUnlisted: $0.isUnlisted
+                )
+            }
+            node.setEtcdMembers(members)
+            try? await Task.sleep(until: next, clock: .continuous)
+        }
     }
 
     /// Until the process is asked to end, another one has taken the node's place, or it cannot meet new settings.

@@ -22,8 +22,18 @@ extension Problem {
         }
         let count = plan.laterMoves.count
         let later = "the planner moves \(count) more replica\(count == 1 ? "" : "s") after the copies under way"
-        return ((count > 0 ? [(later, "")] : []) + plan.reasons.map { $0.words(policy) }).map {
-            Problem(.plannerWaits, .notice, $0.0, remedy: $0.1)
+        return (count > 0 ? [Problem(.plannerWaits, .notice, later, remedy: "")] : [])
+            + plan.reasons.map { reason in
+                let (summary, remedy) = reason.words(policy)
+                return Problem(.plannerWaits, .notice, nodes: nodesToGiveUp(for: reason), summary, remedy: remedy)
+            }
+    }
+
+    /// The nodes that the reason's remedy would remove or stop.
+    private static func nodesToGiveUp(for reason: Plan.Reason) -> [String] {
+        switch reason {
+        case .silent(let nodes), .stalled(let nodes), .removedRuns(let nodes), .tooManySilent(let nodes, _): nodes
+        default: []
         }
     }
 

@@ -14,7 +14,7 @@ extension Node {
             let status = coordinator.status
             var problems = lossProblems(status, wall: wall) + waitProblems(status) + clockProblems(status)
             problems += Self.grouped(status.belowMinimum.map { ($0.shard, [$0.reason] + $0.missing) }).map {
-                .tooFewMembers($0[0], shards: $1, missing: Array($0.dropFirst()))
+                .tooFewMembers($0[0], shards: $1, missing: Array($0.dropFirst()), isPlanned: status.policy != nil)
             }
             if let (key, value) = coordinator.unreadableValues.min(by: { $0.key < $1.key }) {
                 problems.append(.registryValueUnreadable(at: name, key: key, value.reason))

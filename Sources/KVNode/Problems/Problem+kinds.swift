@@ -40,7 +40,9 @@ extension Problem {
         case certificateExpires = "certificate_expires"
         case clockDiffers = "clock_differs"
 
-        // Where the replicas are.
+        // What the next failure would do, and where the replicas are.
+        case etcdMemberDown = "etcd_member_down"
+        case singlePointOfFailure = "single_point_of_failure"
         case shardsExposed = "shards_exposed"
         case plannerWaits = "planner_waits"
 
@@ -132,6 +134,16 @@ extension Problem {
         )
     }
 
+    /// Only a notice, because a loss of the quorum is the problem `registryFails`.
+    package static func etcdMemberDown(_ name: String, address: String, _ reason: String) -> Problem {
+        Problem(
+            .etcdMemberDown,
+            .notice,
+            "etcd's member \(name) at \(address) is down (\(reason))",
+            remedy: "check etcd on that host, and the network to it"
+        )
+    }
+
     static func registryValueUnreadable(at node: String, key: String, _ reason: String) -> Problem {
         Problem(
             .registryFails,
@@ -144,7 +156,7 @@ extension Problem {
     }
 
     /// - Parameter missing: the nodes that the map wants, and that are no members.
-    static func tooFewMembers(_ reason: String, shards: [Int], missing: [String]) -> Problem {
+    static func tooFewMembers(_ reason: String, shards: [Int], missing: [String], isPlanned: Bool) -> Problem {
         Problem(
             .tooFewMembers,
             .critical,
@@ -153,7 +165,7 @@ extension Problem {
             shards: shards,
             reason,
             remedy: "bring \(missing.isEmpty ? "the missing nodes" : missing.listed) back, "
-                + "or lower minMembers in the shard map, or in a planned cluster shardkv policy --min-members"
+                + (isPlanned ? "or lower shardkv policy --min-members" : "or lower minMembers in the shard map")
         )
     }
 
@@ -271,8 +283,8 @@ extension Problem {
     /// - Parameters:
     ///   - shardCount: how many shards the map gives to the node.
     ///   - hasEnded: its process is known to have ended. Otherwise only the network may fail.
-    ///   - isPlanned: a planner has a note, which says what it does about the node.
-    package static func nodeDown(_ node: String, shardCount: Int, hasEnded: Bool, isPlanned: Bool = false) -> Problem {
+    ///   - isPlanned: the planner places the shards. Its own notes say whether it can replace the node.
+    package static func nodeDown(_ node: String, shardCount: Int, hasEnded: Bool, isPlanned: Bool) -> Problem {
         let lack = "\(shardCount) shard\(shardCount == 1 ? " lacks" : "s lack") a replica"
         let first = hasEnded ? "start it, or" : "check its machine and the network to it; if it is gone for good,"
         let then =
@@ -284,7 +296,7 @@ extension Problem {
             .warning,
             nodes: [node],
             "\(node) does not answer, and \(shardCount > 0 ? lack : "has no shard")",
-            remedy: "\(first) \(isPlanned ? "leave it to the planner: see shardkv plan" : then)"
+            remedy: "\(first) \(isPlanned ? "see whether the planner can replace it: shardkv plan" : then)"
         )
     }
 
@@ -399,7 +411,7 @@ extension Problem {
             about: .nodes,
             nodes: [node],
             "cannot serve, since the members of most shards are out of reach",
-            remedy: "send clients to the nodes that are ready, until those members are back"
+            remedy: "until those members are back, send clients to a node that is ready, if there is one"
         )
     }
 }
@@ -466,7 +478,13 @@ extension Problem {
 
 extension Problem {
     /// - Parameter cause: a shard that is much larger than the others, and its share of the node's records.
-    static func memoryFull(at node: String, percent: Int, isFull: Bool, cause: (shard: Int, percent: Int)?) -> Problem {
+    static func memoryFull(
+        at node: String,
+        percent: Int,
+        isFull: Bool,
+        cause: (shard: Int, percent: Int)?,
+        isPlanned: Bool
+    ) -> Problem {
         let state = "the memory of \(node) is \(percent) % full, \(isFull ? "so" : "and at 100 %") it refuses Sets"
         return Problem(
             .memoryFull,
@@ -476,8 +494,8 @@ extension Problem {
             state + (cause.map { "; shard \($0.shard) has \($0.percent) % of its records" } ?? ""),
             remedy: cause != nil
                 ? "a shard cannot be split, so spread its keys over more hash tags, or raise --max-memory"
-                : "raise --max-memory, or add a node: in a planned cluster just start it, and otherwise run "
-                    + "shardkv shardmap add NEW --address HOST:PORT"
+                : "raise --max-memory, or "
+                    + (isPlanned ? "start another node" : "add a node: shardkv shardmap add NEW --address HOST:PORT")
         )
     }
 

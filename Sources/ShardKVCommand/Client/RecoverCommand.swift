@@ -50,6 +50,12 @@ struct RecoverCommand: AsyncParsableCommand {
     @Flag(help: "Do not ask.")
     var yes = false
 
+    @Flag(help: "Leave nothing out, even if the text is longer than a screen.")
+    var all = false
+
+    @Flag(help: "Print JSON, and do not ask. Without --yes nothing is changed.")
+    var json = false
+
     @OptionGroup var registry: RegistryOptions
     @OptionGroup var secret: ClusterSecretOption
     @OptionGroup var options: ClientOptions
@@ -83,7 +89,21 @@ struct RecoverCommand: AsyncParsableCommand {
             ?? answers.map(\.registry).first { $0.hasPrefix("etcd://") || options.shardMapPath.isEmpty }
         let servers = try await connect(to: status, registry: registry)
         defer { Task { await servers.close() } }
-        if acknowledge { return try await acknowledgeLosses(in: status, servers) }
+        var report = RecoverOutput()
+        // Also after a failure, a script must learn which shards were changed.
+        defer { if json { try? StandardStream.output.write("\(report.json)\n") } }
+        if acknowledge { return try await acknowledgeLosses(in: status, servers, &report) }
+        try await recover(waiting, in: status, servers, &report)
+    }
+
+    private func say(_ text: String) throws(CommandFailure) { if !json { try StandardStream.output.write(text) } }
+
+    private func recover(
+        _ waiting: [Int],
+        in status: ClusterStatus,
+        _ servers: NodeConnections,
+        _ report: inout RecoverOutput
+    ) async throws {
         let names = status.nodes.filter { !$0.isSilent }.map(\.name)
         var plans: [(shard: Int, nodes: [String])] = []
         for shard in shard.map({ [$0] }) ?? waiting {
@@ -93,29 +113,39 @@ struct RecoverCommand: AsyncParsableCommand {
             guard let first = plan.first(where: \.answer.applies) else {
                 throw CommandFailure(plan.first?.answer.text ?? "no node of the shard map answers")
             }
-            try StandardStream.output.write("\(first.answer.text)\n")
+            report.add(first.answer, for: shard)
             plans.append((shard, plan.filter(\.answer.applies).map(\.node)))
         }
         if plans.isEmpty { throw CommandFailure("no node says that a shard waits for \(lost): see shardkv status") }
+        try say(report.preview(on: Screen(isLimited: !all)))
         guard try isConfirmed() else { throw CommandFailure("nothing was changed") }
         // A person may have taken minutes to answer.
         let latest = yes ? status : try await askAllNodes()
         for (shard, _) in plans { try requireLost(shard, latest) }
         for (shard, nodes) in plans {
             guard try await ask(servers, nodes, shard, isConfirmed: true).contains(where: \.answer.applies) else {
-                throw CommandFailure("shard \(shard) was not changed: see shardkv status")
+                let done = report.applied.isEmpty ? "" : ", only \(report.applied.listedShards)"
+                throw CommandFailure("shard \(shard) was not changed\(done): see shardkv status")
             }
-            try StandardStream.output.write("shard \(shard) goes on without \(lost)\n")
+            report.markApplied([shard])
         }
+        try say("\(report.applied.listedShards) \(plans.count == 1 ? "goes" : "go") on without \(lost)\n")
     }
 
-    private func acknowledgeLosses(in status: ClusterStatus, _ servers: NodeConnections) async throws {
+    private func acknowledgeLosses(in status: ClusterStatus, _ servers: NodeConnections, _ report: inout RecoverOutput)
+        async throws
+    {
         func losses(_ status: ClusterStatus) -> [Problem] {
             status.problems.filter { $0.kind == .recordsLost && shard.map($0.shards.contains) != false }
         }
         let shown = losses(status)
-        if shown.isEmpty { return try StandardStream.output.write("no shard reports a loss\n") }
-        for problem in shown { try StandardStream.output.write("\(problem.statement)\n") }
+        if shown.isEmpty { return try say("no shard reports a loss\n") }
+        for problem in shown {
+            for number in shard.map({ [$0] }) ?? problem.shards {
+                report.add(RecoverResponse(text: problem.summary, applies: true), for: number)
+            }
+        }
+        try say(report.preview(on: Screen(isLimited: !all)))
         guard try isConfirmed() else { throw CommandFailure("nothing was changed") }
         // A loss after these views was not shown, and stays.
         let views = status.newestViews
@@ -141,8 +171,9 @@ struct RecoverCommand: AsyncParsableCommand {
             latest = try await askAllNodes()
             let reported = Set(losses(latest).flatMap(\.shards))
             open = open.filter { reported.contains($0) || latest.statuses.isEmpty }
+            report.markApplied(shards.filter { !open.contains($0) })
         }
-        try StandardStream.output.write("\(shards.listedShards): the loss is acknowledged\n")
+        try say("\(shards.listedShards): the loss is acknowledged\n")
     }
 
     private func askAllNodes() async throws -> ClusterStatus {
@@ -228,7 +259,9 @@ struct RecoverCommand: AsyncParsableCommand {
 
     private func isConfirmed() throws(CommandFailure) -> Bool {
         if yes { return true }
-        guard isatty(STDIN_FILENO) == 1 else { throw CommandFailure("nothing was changed: add --yes to confirm") }
+        guard !json, isatty(STDIN_FILENO) == 1 else {
+            throw CommandFailure("nothing was changed: add --yes to confirm")
+        }
         try StandardStream.output.write("Go on? Type yes: ")
         return readLine()?.trimmingPrefix { $0 == " " } == "yes"
     }

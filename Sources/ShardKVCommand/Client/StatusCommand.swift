@@ -9,8 +9,12 @@ struct StatusCommand: AsyncParsableCommand {
         abstract: "Show what is wrong with the cluster, and what each node holds and does.",
         discussion: """
             Prints the problems, causes first, each with its remedy; or `ready`, if all nodes serve \
-            all their shards and nothing is wrong. Then it prints one line for each node: shards, keys, memory, the \
-            epoch of its shard map, and the shards that move. Exit code 0 if every node answers, otherwise 2.
+            all their shards and nothing is wrong. The next line says which failure the cluster can still survive. \
+            Then it prints one line for each node: zone, version, shards, keys, memory, the epoch of its shard map, \
+            and how many shards move. The text is shortened to one screen.
+
+            The exit code is 3 if a problem is critical, 2 if a node does not answer or refuses, and otherwise 0. \
+            With --wait-ready it tells only whether all shards are served.
 
             EXAMPLES
               shardkv status
@@ -33,6 +37,9 @@ struct StatusCommand: AsyncParsableCommand {
     @Flag(help: "Look again every second, until Ctrl-C.")
     var watch = false
 
+    @Flag(help: "Leave nothing out, even if the text is longer than a screen.")
+    var all = false
+
     @Flag(help: "Print JSON.")
     var json = false
 
@@ -48,19 +55,9 @@ struct StatusCommand: AsyncParsableCommand {
             var reader = try await StatusReader(client, options, waitingUntil: waitReady.map { _ in deadline })
             if watch { return try await show(&reader) }
             let status = await ask(&reader, untilReadyOr: deadline)
-            try StandardStream.output.write(json ? "\(status.json)\n" : status.text)
-            if waitReady != nil {
-                if status.obstacles.isEmpty { return }
-                throw CommandFailure("not ready: \(status.obstacles.joined(separator: "; "))")
-            }
-            if status.nodes.contains(where: \.isRefusal) {
-                let names = status.nodes.filter(\.isRefusal).map(\.name).joined(separator: ", ")
-                let othersAnswer = status.nodes.contains { (try? $0.answer.get()) != nil }
-                let advice = othersAnswer ? "their --tls-… options, --tokens" : "--tls-ca, --token-file"
-                throw CommandFailure("refused by \(names): check \(advice) and the nodes' addresses")
-            }
-            let silent = status.nodes.filter { if case .failure = $0.answer { true } else { false } }.map(\.name)
-            if !silent.isEmpty { throw CommandFailure("no answer from \(silent.joined(separator: ", "))") }
+            let report = StatusReport(status, showsAll: all)
+            try StandardStream.output.write(json ? "\(status.json)\n" : report.text)
+            if let failure = waitReady == nil ? report.failure : report.readinessFailure { throw failure }
         }
     }
 
@@ -91,7 +88,7 @@ struct StatusCommand: AsyncParsableCommand {
             var status = await reader.ask()
             if let last { status.differing = status.differing(since: last) }
             last = status
-            let text = json ? "\(status.json)\n" : status.text
+            let text = json ? "\(status.json)\n" : StatusReport(status, showsAll: all).text
             // A terminal shows the newest one alone.
             try StandardStream.output.write(StandardStream.output.isTerminal ? "\u{1b}[H\u{1b}[2J\(text)" : text + "\n")
             try? await Task.sleep(for: Self.settlingTime)

@@ -43,7 +43,7 @@ struct NodeCommand: ParsableCommand {
         @OptionGroup var options: ClientOptions
 
         func run() async throws {
-            let objections = try await options.withClient { client throws(CommandFailure) in
+            let verdict = try await options.withClient { client throws(CommandFailure) in
                 var reader = try await StatusReader(client, options, waitingUntil: nil)
                 var (patience, told) = (Patience(wait), [String]())
                 while true {
@@ -54,19 +54,15 @@ struct NodeCommand: ParsableCommand {
                                 + "check the name; a node that was removed may stop without asking"
                         )
                     }
-                    let objections = status.objections(toStopping: name)
-                    if objections.isEmpty || patience.isOver(progress: status.copyProgress) { return objections }
-                    if told.isEmpty { StandardStream.note("waiting: \(objections[0])") }
-                    told = objections
+                    let verdict = StopVerdict(node: name, in: status)
+                    if verdict.mayStop || patience.isOver(progress: status.copyProgress) { return verdict }
+                    if told.isEmpty { StandardStream.note("waiting: \(verdict.objections[0])") }
+                    told = verdict.objections
                     try? await Task.sleep(for: .milliseconds(500))
                 }
             }
-            let document = JSON.object([
-                ("node", .string(name)), ("may_stop", .boolean(objections.isEmpty)),
-                ("objections", .array(objections.map(JSON.string))),
-            ])
-            try StandardStream.output.write(json ? "\(document)\n" : ClusterStatus.text(toStop: name, objections))
-            if !objections.isEmpty { throw CommandFailure("", exitCode: 1) }
+            try StandardStream.output.write(json ? "\(verdict.json)\n" : verdict.text)
+            if !verdict.mayStop { throw CommandFailure("", exitCode: 1) }
         }
     }
 

@@ -124,16 +124,12 @@ package final class AdminServer: Sendable {
             return Response(status: reading.readiness.isReady ? .ok : .serviceUnavailable, body: reading.readinessText)
         case "/may-stop":
             guard let cluster = source.cluster(true) else { return starting }
-            let name = source.reading().status.node
-            let objections = cluster.objections(toStopping: name)
-            return Response(
-                status: objections.isEmpty ? .ok : .serviceUnavailable,
-                body: ClusterStatus.text(toStop: name, objections)
-            )
+            let verdict = StopVerdict(node: source.reading().status.node, in: cluster)
+            return Response(status: verdict.mayStop ? .ok : .serviceUnavailable, body: verdict.text)
         case "/metrics":
-            let problems = source.cluster(false)?.problems
-            let reading = source.reading()
-            return Response(status: .ok, body: reading.metrics(problems: problems ?? reading.ownProblems))
+            let (cluster, reading) = (source.cluster(false), source.reading())
+            let problems = cluster?.problems ?? reading.ownProblems
+            return Response(status: .ok, body: reading.metrics(problems: problems, tolerance: cluster?.faultTolerance))
         default:
             guard let cluster = source.cluster(false) else { return starting }
             return Response(status: .ok, body: "\(cluster.json)\n", contentType: "application/json")

@@ -9,14 +9,15 @@ extension NodeReading {
         (.serving, "serving"), (.joining, "joining"), (.leaving, "leaving"), (.waiting, "waiting"),
     ]
 
-    /// The node's numbers in Prometheus' text format.
-    /// - Parameter problems: of the whole cluster.
-    func metrics(problems: [Problem]) -> String {
+    /// The node's numbers in Prometheus' text format. The arguments are those of the whole cluster.
+    func metrics(problems: [Problem], tolerance: FaultTolerance? = nil) -> String {
         var text = MetricsText()
         text.add("shardkv_build_info", "The server's version.", by: "version", [(status.serverVersion, 1)])
         text.add("shardkv_uptime_seconds", "Time since the start.", Double(status.uptimeMilliseconds) / 1000)
         text.add("shardkv_ready", "1 = /readyz answers 200.", readiness.isReady ? 1 : 0)
         Self.add(problems, to: &text)
+        if let tolerance { Self.add(tolerance, to: &text) }
+        addEtcdMembers(to: &text)
         if let settings = status.settings { Self.add(settings, to: &text) }
         addCertificates(to: &text)
         text.add("shardkv_connections", "Open connections of clients and nodes.", Double(connectionCount))
@@ -50,6 +51,24 @@ extension NodeReading {
         for (values, group) in groups.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
             let labels = zip(["kind", "severity", "nodes"], values).map { (name: $0, value: $1) }
             text.sample("shardkv_problem", labels, value: Double(group.count))
+        }
+    }
+
+    private static func add(_ tolerance: FaultTolerance, to text: inout MetricsText) {
+        text.add(
+            "shardkv_survives_loss",
+            "1 = the cluster still takes all writes after the loss of any one process, host or zone.",
+            by: "scope",
+            tolerance.scopes.map { ($0.rawValue, tolerance.survives($0) ? 1 : 0) }
+        )
+    }
+
+    private func addEtcdMembers(to text: inout MetricsText) {
+        if status.etcdMembers.isEmpty { return }
+        text.describe("shardkv_etcd_member_up", "1 = the member of etcd answers this node, and has a leader.", .gauge)
+        for member in status.etcdMembers {
+            let labels = [(name: "member", value: member.name), (name: "address", value: member.address)]
+            text.sample("shardkv_etcd_member_up", labels, value: member.failure.isEmpty ? 1 : 0)
         }
     }
 

@@ -3,14 +3,16 @@ import KVSharding
 package import KVWire
 
 extension ClusterStatus {
-    /// `{"ready": …, "problems": […], "obstacles": […], "settings": {…}, "nodes": […], "shards": […]}`. A node that did
-    /// not answer has an `error` instead of its numbers.
+    /// `{"ready": …, "problems": […], "obstacles": […], "survives": {…}, "etcd_members": […], "settings": {…},
+    /// "nodes": […], "shards": […]}`. A node that did not answer has an `error` instead of its numbers.
     package var json: JSON {
         let (problems, obstacles, views) = (problems, obstacles, newestViews)
         return .object([
             ("ready", .boolean(obstacles.isEmpty && problems.allSatisfy { $0.severity == .notice })),
             ("problems", .array(problems.map(Self.json))),
             ("obstacles", Self.json(obstacles)),
+            ("survives", faultTolerance.map(Self.json) ?? .null),
+            ("etcd_members", .array(etcdMembers.map(Self.json))),
             ("settings", settings?.json ?? .null),
             ("nodes", .array(nodes.map { Self.json($0, zone: map.zone(of: $0.name) ?? "") })),
             ("shards", .array(map.shards.map { json($0, views[$0]) })),
@@ -27,6 +29,20 @@ extension ClusterStatus {
             ("shards", .array(problem.shards.map { .integer(UInt64(clamping: $0)) })),
             ("summary", .string(problem.statement)),
             ("remedy", .string(problem.remedy)),
+        ])
+    }
+
+    private static func json(_ tolerance: FaultTolerance) -> JSON {
+        let verdicts = FaultTolerance.Scope.allCases.map { scope -> (name: String, value: JSON) in
+            (scope.rawValue, tolerance.scopes.contains(scope) ? .boolean(tolerance.survives(scope)) : .null)
+        }
+        return .object(verdicts + [("summary", .string(tolerance.summary))])
+    }
+
+    private static func json(_ member: EtcdMember) -> JSON {
+        .object([
+            ("id", .string(member.id)), ("name", .string(member.name)), ("address", .string(member.address)),
+            ("up", .boolean(member.failure.isEmpty)), ("failure", .string(member.failure)),
         ])
     }
 

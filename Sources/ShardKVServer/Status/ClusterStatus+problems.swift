@@ -14,7 +14,7 @@ extension ClusterStatus {
         let down = isMinority ? absent.filter(hasEnded) : absent
 
         var problems = isMinority ? [Problem.minority(answering, silent: doubtful)] : []
-        let isPlanned = statuses.contains { $0.problems.contains { Problem($0).kind == .plannerWaits } }
+        let isPlanned = statuses.contains(where: \.isPlanned)
         problems += down.map {
             .nodeDown($0, shardCount: map.shards(of: $0).count, hasEnded: hasEnded($0), isPlanned: isPlanned)
         }
@@ -28,7 +28,11 @@ extension ClusterStatus {
         }
         problems += statuses.flatMap(\.problems).map { judged(Problem($0).onOneLine, absent: Set(absent)) }
         problems += shardsWithOneCopy + (differing.isEmpty ? [] : [.replicasDiffer(differing)])
-        return (problems + shardsAheadOfTheClock).merged
+        problems += shardsAheadOfTheClock + (faultTolerance?.warnings ?? [])
+        problems += etcdMembers.filter { !$0.failure.isEmpty }.map {
+            Problem.etcdMemberDown($0.name, address: $0.address, $0.failure).onOneLine
+        }
+        return Advice(for: problems, ended: Set(absent.filter(hasEnded) + ended)).reconciled.merged
     }
 
     /// Why `shardkv recover` must not give up a node's copy of a shard; nil = it may.
@@ -42,9 +46,6 @@ extension ClusterStatus {
     }
 
     // MARK: Nodes
-
-    /// All nodes of the map were asked.
-    private var isComplete: Bool { nodes.count == map.nodes.count }
 
     private var absentNodes: [String] { nodes.filter { $0.isSilent && witness(of: $0.name) == nil }.map(\.name) }
 

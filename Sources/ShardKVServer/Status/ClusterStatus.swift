@@ -84,7 +84,8 @@ package struct ClusterStatus: Sendable {
     /// wrong clock, and is a problem instead of an obstacle.
     static let longestRequestIDWaitMilliseconds: UInt64 = 15_000
 
-    private var requestIDObstacles: [String] {
+    /// The part of `obstacles` that no problem explains.
+    package var requestIDObstacles: [String] {
         let waits = statuses.flatMap(\.shards).map(\.idsRefusedMilliseconds)
         guard let wait = waits.filter((1...Self.longestRequestIDWaitMilliseconds).contains).max() else { return [] }
         return ["after the restart, writes with a request_id are refused for \((wait + 999) / 1000) s more"]
@@ -113,6 +114,55 @@ package struct ClusterStatus: Sendable {
         return views
     }
 
+    // MARK: What the cluster survives
+
+    /// All nodes of the map were asked.
+    var isComplete: Bool { nodes.count == map.nodes.count }
+
+    /// By shard: the members of its newest view that serve it, are not draining, and have no failing disk.
+    var reliableMembers: [Int: [String]] {
+        let views = newestViews
+        var members: [Int: [String]] = [:]
+        for status in statuses where !status.isDraining && !status.reports(.diskFails) {
+            for own in status.shards where [.serving, .leaving].contains(own.state) {
+                guard views[own.shard]?.members.contains(where: { $0.node == status.node }) == true else { continue }
+                members[own.shard, default: []].append(status.node)
+            }
+        }
+        return members
+    }
+
+    /// The members of etcd as the node sees them that reaches most of them. A node that is cut off has a stale list.
+    package var etcdMembers: [EtcdMember] {
+        func rank(_ members: [EtcdMember]) -> (Int, Int) { (members.count { $0.failure.isEmpty }, members.count) }
+        return statuses.map(\.etcdMembers).max { rank($0) < rank($1) } ?? []
+    }
+
+    /// Nil = not all nodes were asked, or none has answered.
+    package var faultTolerance: FaultTolerance? {
+        let statuses = statuses
+        guard isComplete, !statuses.isEmpty else { return nil }
+        // A node that only this caller cannot ask still holds its shards.
+        let hidden = Set(nodes.filter { $0.status == nil && witness(of: $0.name) != nil }.map(\.name))
+        let hiddenMembers = newestViews.mapValues { $0.members.map(\.node).filter(hidden.contains) }
+        // The members of a full etcd answer probes, but record no failover.
+        let takesWrites = !statuses.allSatisfy { $0.reports(.registryFails) }
+        let voters = etcdMembers.map { member in
+            let unlisted = statuses.filter { $0.etcdMembers.contains { $0.id == member.id && $0.isUnlisted } }
+            return FaultTolerance.Voter(
+                host: NodeAddress(parsing: member.address)?.host ?? member.id,
+                isHealthy: member.failure.isEmpty,
+                unlistedAt: Set(unlisted.map(\.node))
+            )
+        }
+        return FaultTolerance(
+            map: map,
+            members: reliableMembers.merging(hiddenMembers) { $0 + $1 },
+            etcd: statuses.contains { $0.registry.hasPrefix("etcd://") } ? voters : nil,
+            registryWorks: takesWrites
+        )
+    }
+
     // MARK: Replicas that differ
 
     /// Shards whose replicas differ, and have not changed since an earlier look: what is being written differs for
@@ -137,4 +187,8 @@ package struct ClusterStatus: Sendable {
         }
         return digests
     }
+}
+
+extension GetStatusResponse {
+    func reports(_ kind: Problem.Kind) -> Bool { problems.contains { $0.kind == kind.rawValue } }
 }

@@ -2,6 +2,7 @@
 package enum JSON: CustomStringConvertible {
     case null
     case boolean(Bool)
+    /// From 2^53 on it is printed as a string, because JavaScript and jq would round it.
     case integer(UInt64)
     /// A number with a fraction, as it is printed.
     case decimal(String)
@@ -16,7 +17,7 @@ package enum JSON: CustomStringConvertible {
         switch self {
         case .null: "null"
         case .boolean(let flag): "\(flag)"
-        case .integer(let number): "\(number)"
+        case .integer(let number): number < 1 << 53 ? "\(number)" : "\"\(number)\""
         case .decimal(let text): text
         case .string(let text): Self.quoted(text)
         case .array(let elements): "[" + elements.map(\.description).joined(separator: ", ") + "]"

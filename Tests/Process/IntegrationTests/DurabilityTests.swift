@@ -217,6 +217,23 @@ extension ProcessTests {
             #expect(restored.text == "1 records restored, 1 left out: they have expired\n", "\(restored)")
         }
 
+        @Test func aSingleReplicaWithADiskMayStopAtTheLevelMemory() async throws {
+            let cluster = try Cluster.minimal(
+                nodes: 1,
+                shards: [[1]],
+                options: ["--durability", "memory"],
+                keepsData: true
+            )
+            try await cluster.waitReady()
+            #expect(try await cluster.run("node", "may-stop", "n1").text == "n1 may stop\n")
+            #expect(try await cluster.set("k", "v").exitCode == 0)
+            try await cluster.stopAll(SIGTERM)
+            try cluster.start("n1")
+            try await cluster.waitReady()
+            #expect(try await cluster.get("k").text == "v")
+            #expect(try await !cluster.status().contains("records_lost"))
+        }
+
         @Test func oneCommandRecoversAllShardsThatWaitForANode() async throws {
             let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]], keepsData: true)
             try await cluster.waitReady()
@@ -226,9 +243,13 @@ extension ProcessTests {
             cluster.server("n1").signal(SIGKILL)
             try cluster.start("n2")
             try await eventually("the shards wait") { try await cluster.status().contains("shardkv recover") }
+            #expect(try await cluster.run("status").exitCode == 3)
+            let preview = try await cluster.run("recover", "--without", "n1", "--json")
+            #expect(preview.exitCode == 2 && preview.text.hasSuffix("\"applied\": false}]}\n"), "\(preview)")
+            #expect(preview.text.hasPrefix(#"{"shards": [{"shard": 1, "outcome": "older_copy", "#), "\(preview)")
             let words = ["recover", "--without", "n1", "--yes", "--shardmap", cluster.mapPath]
             let done = try await RunningProcess(words, environment: cluster.environment).finish()
-            #expect(done.text.hasSuffix("shard 1 goes on without n1\nshard 2 goes on without n1\n"), "\(done)")
+            #expect(done.text.hasSuffix("\nshards 1, 2 go on without n1\n"), "\(done)")
             #expect(try await cluster.get("k", "--timeout", "20s").text == "v")
         }
     }

@@ -68,7 +68,7 @@ import Testing
         var last = shard(1, state)
         (last.view, last.members) = (9, [View.Member(node: "n1", address: "", port: 0, incarnation: 1)])
         let status = ClusterStatus(map: try map(), nodes: [answer("n1", [last]), answer("n2", [shard(1, .waiting)])])
-        #expect(status.text.contains("do not stop n1") == (state == .serving))
+        #expect(StatusReport(status).text.contains("do not stop n1") == (state == .serving))
     }
 
     @Test func aSilentNodeIsShownAsSuch() throws {
@@ -84,16 +84,18 @@ import Testing
             nodes: [answer("n1", [shard(1, .serving), coming, shard(3, .leaving)], mapError: "no nodes"), silent]
         )
         #expect(
-            status.text == """
+            StatusReport(status).text == """
                 ! n2 does not answer, and 1 shard lacks a replica: check its machine and the network to it; \
                 if it is gone for good, replace it: shardkv shardmap replace n2 NEW --address HOST:PORT
                 ! n1: the newest shard map is refused: no nodes: correct it; shardkv shardmap check FILE lists its faults
+                survives nothing: one more failure can cause an outage
 
-                NODE  ADDRESS         STATE        SHARDS  KEYS  MEMORY   EPOCH  MOVES
-                n1    127.0.0.1:9001  up           1       30    3.0 MiB  7      2 from n3 (4 keys, 2.0 KiB); 3 leaves
-                n2    127.0.0.1:9002  unreachable  -       -     -        -      -
+                NODE  ADDRESS         ZONE  VERSION  STATE        SHARDS  KEYS  MEMORY   EPOCH  MOVES
+                n1    127.0.0.1:9001  -     1        up           1       30    3.0 MiB  7      1 joining, 1 leaving
+                n2    127.0.0.1:9002  -     -        unreachable  -       -     -        -      -
 
                 n2: UNAVAILABLE: refused
+                n1 copies shard 2 from n3 (4 keys, 2.0 KiB)
                 registry /registry
 
                 """
@@ -109,15 +111,15 @@ import Testing
     @Test func onlyAClusterWithoutProblemsIsReady() throws {
         let n2 = answer("n2", [shard(1, .serving)])
         let ready = ClusterStatus(map: try map(), nodes: [answer("n1", [shard(1, .serving), shard(2, .serving)]), n2])
-        #expect(ready.text.hasPrefix("ready\n\nNODE "))
+        #expect(StatusReport(ready).text.hasPrefix("ready\nsurvives "))
         let moving = ClusterStatus(
             map: try map(),
             nodes: [answer("n1", [shard(1, .serving), shard(2, .joining)]), n2]
         )
-        #expect(moving.text.hasPrefix("not ready yet: n1: does not serve yet: shard 2\n\nNODE "))
+        #expect(StatusReport(moving).text.hasPrefix("not ready yet: n1: does not serve yet: shard 2\nsurvives "))
         var different = ready
         different.differing = [2]
-        #expect(different.text.hasPrefix("! shard 2: the replicas differ") && !different.isReady)
+        #expect(StatusReport(different).text.hasPrefix("! shard 2: the replicas differ") && !different.isReady)
     }
 
     @Test func ofManyShardsTheFirstAreNamed() {

@@ -11,9 +11,7 @@ struct ObservedCluster {
 
     init(nodes count: Int) throws {
         let names = (1...count).map { "n\($0)" }
-        let nodes = (1...count).map { #""n\#($0)": {"address": "127.0.0.1", "port": \#(9000 + $0)}"# }
-        let json = #"{"numShards": 1, "nodes": {\#(nodes.joined(separator: ","))}, "shards": {"1": \#(names)}}"#
-        map = try ShardMap(json: Array(json.utf8))
+        map = try ShardMap.of(hosts: names.map { _ in "127.0.0.1" }, shards: [Array(1...count)])
         for name in names {
             statuses[name] = GetStatusResponse(
                 node: name,
@@ -64,9 +62,35 @@ struct ObservedCluster {
         statuses[node] = nil
     }
 
+    /// All nodes know a view of shard 1 with these members.
+    mutating func setMembers(_ names: [String]) {
+        for node in map.nodeNames {
+            statuses[node]?.shards[0].view = 1
+            statuses[node]?.shards[0].members = names.map {
+                View.Member(node: $0, address: "", port: 0, incarnation: 1)
+            }
+        }
+    }
+
     /// The node has no copy of shard 1, and has waited for these nodes for some time.
     mutating func wait(_ node: String, for others: [String]) {
         statuses[node]?.shards = [ShardStatus(shard: 1, state: .waiting, awaited: others)]
         statuses[node]?.problems = [Problem.shardsWait([1], at: node, for: others).report]
+    }
+}
+
+extension ShardMap {
+    /// The nodes n1, n2, … on these hosts and in these zones. Each list of `shards` has the node numbers of one shard.
+    static func of(hosts: [String], zones: [String] = [], shards: [[Int]]) throws -> ShardMap {
+        let nodes = hosts.enumerated().map { index, host in
+            let zone = zones.isEmpty ? "" : #", "zone": "\#(zones[index])""#
+            return #""n\#(index + 1)": {"address": "\#(host)", "port": \#(9001 + index)\#(zone)}"#
+        }
+        let lists = shards.enumerated().map { index, numbers in "\"\(index + 1)\": \(numbers.map { "n\($0)" })" }
+        let json = """
+            {"numShards": \(shards.count), "nodes": {\(nodes.joined(separator: ","))},
+             "shards": {\(lists.joined(separator: ","))}}
+            """
+        return try ShardMap(json: Array(json.utf8))
     }
 }

@@ -1,0 +1,48 @@
+import KVSharding
+import KVWire
+import ShardKVServer
+
+/// What `shardkv recover` will do to each shard, and to which shards it has done that.
+struct RecoverOutput {
+    private var answers: [(shard: Int, answer: RecoverResponse)] = []
+    private(set) var applied: Set<Int> = []
+
+    mutating func add(_ answer: RecoverResponse, for shard: Int) { answers.append((shard, answer)) }
+
+    mutating func markApplied(_ shards: [Int]) { applied.formUnion(shards) }
+
+    /// Shards with the same fate share a line, and the worst fate comes first. No kind of outcome is left out.
+    func preview(on screen: Screen) -> String {
+        let groups = Dictionary(grouping: answers, by: \.answer.text).values
+            .map { (shards: $0.map(\.shard), answer: $0[0].answer) }
+            .sorted { ($1.answer.outcome.rawValue, $0.shards[0]) < ($0.answer.outcome.rawValue, $1.shards[0]) }
+        let lines = groups.map { screen.shortened("\($0.shards.listedShards): \($0.answer.text)", toRows: 3) }
+        let repetitions = groups.map(\.answer.outcome).repetitions
+        // The question and the result follow.
+        let shown = screen.fit(lines, rows: Screen.rows - 3, noun: "lines like these") { repetitions[$0] }
+        return shown.map { $0 + "\n" }.joined()
+    }
+
+    /// `{"shards": [{"shard": 1, "outcome": "older_copy", "message": "…", "applied": true}]}`.
+    var json: JSON {
+        let shards = answers.map { shard, answer in
+            JSON.object([
+                ("shard", .count(shard)), ("outcome", .string(Self.name(of: answer.outcome))),
+                ("message", .string(answer.text)), ("applied", .boolean(applied.contains(shard))),
+            ])
+        }
+        return .object([("shards", .array(shards))])
+    }
+
+    private static func name(of outcome: RecoveryOutcome) -> String {
+        switch outcome {
+        case .noRecovery: "no_recovery"
+        case .nothingLost: "nothing_lost"
+        case .stillWaits: "still_waits"
+        case .recentWritesLost: "recent_writes_lost"
+        case .olderCopy: "older_copy"
+        case .incompleteCopy: "incomplete_copy"
+        case .allLost: "all_lost"
+        }
+    }
+}

@@ -1,0 +1,167 @@
+import KVNode
+import KVSharding
+import KVWire
+import ShardKVServer
+
+/// What `shardkv status` prints, and how it exits.
+struct StatusReport {
+    static let criticalExitCode: Int32 = 3
+
+    // The most rows of each part. The table of nodes gets the rest of the screen.
+    private static let problemRows = 20
+    private static let obstacleRows = 4
+    private static let detailRows = 10
+
+    private let status: ClusterStatus
+    private let problems: [Problem]
+    private let screen: Screen
+
+    /// - Parameter showsAll: the text may be longer than a screen.
+    init(_ status: ClusterStatus, showsAll: Bool = false) {
+        self.status = status
+        problems = status.problems
+        screen = Screen(isLimited: !showsAll)
+    }
+
+    /// Three paragraphs: `ready` or the problems, with what the cluster survives; a table of the nodes; details.
+    var text: String {
+        let (headline, details) = (headline, details)
+        let table = table(rows: Screen.rows - Screen.height(of: headline + details) - 2)
+        let paragraphs = [headline, table, details].filter { !$0.isEmpty }
+        return paragraphs.map { $0.joined(separator: "\n") + "\n" }.joined(separator: "\n")
+    }
+
+    /// Nil = the exit code is 0.
+    var failure: CommandFailure? {
+        let refusing = status.nodes.filter(\.isRefusal).map(\.name).joined(separator: ", ")
+        if !refusing.isEmpty {
+            let advice = status.statuses.isEmpty ? "--tls-ca, --token-file" : "their --tls-… options, --tokens"
+            return CommandFailure(screen.shortened("refused by \(refusing): check \(advice) and the nodes' addresses"))
+        }
+        let critical = Set(problems.filter { $0.severity == .critical }.map(\.kind.rawValue)).sorted()
+        // If no node answers, the fault may as well be the caller's.
+        if !critical.isEmpty, !status.statuses.isEmpty {
+            let message = "critical problems: \(critical.joined(separator: ", "))"
+            return CommandFailure(screen.shortened(message), exitCode: Self.criticalExitCode)
+        }
+        let silent = status.nodes.filter(\.isSilent).map(\.name).joined(separator: ", ")
+        return silent.isEmpty ? nil : CommandFailure(screen.shortened("no answer from \(silent)"))
+    }
+
+    /// As `failure`, for `--wait-ready`, which asks only whether all shards are served.
+    var readinessFailure: CommandFailure? {
+        let obstacles = status.obstacles.joined(separator: "; ")
+        return obstacles.isEmpty ? nil : CommandFailure(screen.shortened("not ready: \(obstacles)"))
+    }
+
+    // MARK: Problems
+
+    private var headline: [String] {
+        let survival = status.faultTolerance.map { [$0.summary] } ?? []
+        // Problems explain all obstacles but the wait for request ids.
+        if problems.contains(where: { $0.severity != .notice }) {
+            return problemLines + lines(ofObstacles: status.requestIDObstacles) + survival
+        }
+        let obstacles = status.obstacles
+        return (obstacles.isEmpty ? ["ready"] : lines(ofObstacles: obstacles)) + problemLines + survival
+    }
+
+    private func lines(ofObstacles obstacles: [String]) -> [String] {
+        let lines = obstacles.map { screen.shortened("not ready yet: \($0)") }
+        return screen.fit(lines, rows: Self.obstacleRows, noun: "obstacles")
+    }
+
+    /// The first problem always stays. Then one of each kind does, the critical kinds first.
+    private var problemLines: [String] {
+        let lines = problems.map { problem in
+            var short = problem
+            short.subject = .none
+            short.summary = screen.shortened(problem.statement, toRows: 3)
+            short.remedy = screen.shortened(problem.remedy)
+            return short.line
+        }
+        let repetitions = problems.map(\.kind).repetitions
+        return screen.fit(lines, rows: Self.problemRows, noun: "problems") { index in
+            index == 0 ? 0 : 2 * repetitions[index] + (problems[index].severity == .critical ? 0 : 1)
+        }
+    }
+
+    // MARK: Nodes
+
+    /// If not all nodes fit, the healthy ones are left out first.
+    private func table(rows: Int) -> [String] {
+        var table = TextTable(header: [
+            "NODE", "ADDRESS", "ZONE", "VERSION", "STATE", "SHARDS", "KEYS", "MEMORY", "EPOCH", "MOVES",
+        ])
+        for node in status.nodes {
+            let place = [node.name, node.address, status.map.zones[node.name] ?? "-"]
+            let unknown = ["-", node.isRefusal ? "refuses" : "unreachable", "-", "-", "-", "-", "-"]
+            table.append((place + (node.status.map(Self.cells) ?? unknown)).map(\.onOneLine))
+        }
+        let lines = table.text.split(separator: "\n").map(String.init)
+        let named = Set(problems.flatMap(\.nodes))
+        let ranks = [0] + status.nodes.map { $0.status == nil ? 1 : named.contains($0.name) ? 2 : 3 }
+        return screen.fit(lines, rows: rows, noun: "nodes") { ranks[$0] }
+    }
+
+    private static func cells(_ status: GetStatusResponse) -> [String] {
+        func count(_ state: ShardState) -> Int { status.shards.count { $0.state == state } }
+        let keys = status.shards.reduce(0) { $0 + $1.keys }
+        let limit = status.memoryLimitBytes > 0 ? " of \(size(status.memoryLimitBytes))" : ""
+        let moves = [ShardState.waiting, .joining, .leaving].filter { count($0) > 0 }.map { "\(count($0)) \($0)" }
+        return [
+            status.serverVersion, status.isDraining ? "draining" : "up", "\(count(.serving))", "\(keys)",
+            size(status.memoryBytes) + limit, "\(status.mapEpoch)", moves.isEmpty ? "-" : moves.joined(separator: ", "),
+        ]
+    }
+
+    // MARK: Details
+
+    private var details: [String] {
+        let failures = status.nodes.compactMap { node -> String? in
+            guard node.isSilent, case .failure(let failure) = node.answer else { return nil }
+            return "\(node.name): \(failure.message)"
+        }
+        let copies = status.statuses.flatMap { status in
+            status.shards.filter { $0.state == .joining && !$0.source.isEmpty }.map {
+                "\(status.node) copies shard \($0.shard) from \($0.source) (\(Self.progress($0)))"
+            }
+        }
+        let facts = facts
+        let ranks: [Int] = Array(failures.indices) + Array(copies.indices) + facts.map { _ in 0 }
+        let lines = (failures + copies + facts).map { screen.shortened($0) }
+        return screen.fit(lines, rows: Self.detailRows, noun: "lines") { ranks[$0] }
+    }
+
+    /// The settings, the memory of the fullest node, and the registry.
+    private var facts: [String] {
+        var lines: [String] = []
+        if let settings = status.settings {
+            lines.append(settings.rows.map { $0.joined(separator: " ") }.joined(separator: ", "))
+        }
+        let limited = status.statuses.filter { $0.memoryBudgetBytes > 0 }
+        if let fullest = limited.max(by: { Self.share($0) < Self.share($1) }) {
+            let parts = fullest.memoryParts.map { "\($0.name) \(ByteSize(bytes: $0.bytes))" }.joined(separator: ", ")
+            lines.append("\(fullest.node) has \(ByteSize(bytes: fullest.memoryBudgetBytes)): \(parts)")
+        }
+        if let registry = status.statuses.first(where: { !$0.registry.isEmpty })?.registry {
+            lines.append("registry \(registry)")
+        }
+        let members = status.etcdMembers.map { "\($0.name) \($0.failure.isEmpty ? "up" : "down")" }
+        if !members.isEmpty { lines.append("etcd members: \(members.joined(separator: ", "))") }
+        return lines
+    }
+
+    /// How much of its memory budget a node uses.
+    private static func share(_ status: GetStatusResponse) -> Double {
+        status.memoryParts.reduce(0) { $0 + Double($1.bytes) } / Double(status.memoryBudgetBytes)
+    }
+
+    private static func progress(_ shard: ShardStatus) -> String {
+        let text = "\(shard.copiedKeys) keys, \(size(shard.copiedBytes))"
+        guard shard.copyElapsedMilliseconds > 0, shard.copiedBytes > 0 else { return text }
+        return text + ", \(size(shard.copiedBytes * 1000 / shard.copyElapsedMilliseconds))/s"
+    }
+
+    private static func size(_ bytes: UInt64) -> String { ByteSize(bytes: Int(clamping: bytes)).description }
+}

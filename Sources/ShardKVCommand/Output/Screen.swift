@@ -1,0 +1,49 @@
+import ShardKVServer
+
+/// Shortens a command's output so that it fits a terminal of 120 columns and 50 rows.
+struct Screen {
+    static let columns = 120
+    /// The other rows are for the command line, an error and the next prompt.
+    static let rows = 46
+
+    /// False = nothing is left out, as with `--all`.
+    let isLimited: Bool
+
+    /// The rows that lines take, since a terminal wraps the long ones.
+    static func height(of lines: [String]) -> Int { lines.reduce(0) { $0 + $1.count / columns + 1 } }
+
+    /// The text on one line. If it is too long, whole words are left out in its middle.
+    func shortened(_ text: String, toRows rows: Int = 2) -> String {
+        // This leaves room for a prefix such as `error: `.
+        let (text, limit) = (text.onOneLine, rows * Self.columns - 12)
+        guard isLimited, text.count > limit else { return text }
+        let (head, tail) = (text.prefix(limit / 2), text.suffix(limit / 2))
+        return "\(head[..<(head.lastIndex(of: " ") ?? head.endIndex)]) …\(tail.drop { $0 != " " })"
+    }
+
+    /// The lines that fit, in their order. A last line counts the others.
+    /// - Parameters:
+    ///   - noun: what the lines are, in the plural.
+    ///   - rank: of the line at an index. Lines of a lower rank are kept first.
+    func fit(_ lines: [String], rows: Int, noun: String, rank: (Int) -> Int = { _ in 0 }) -> [String] {
+        guard isLimited, Self.height(of: lines) > rows else { return lines }
+        var (kept, free) = ([Int](), rows - 1)
+        for index in lines.indices.sorted(by: { (rank($0), $0) < (rank($1), $1) }) {
+            free -= Self.height(of: [lines[index]])
+            if free < 0 { break }
+            kept.append(index)
+        }
+        return kept.sorted().map { lines[$0] } + ["… and \(lines.count - kept.count) more \(noun); --all shows them"]
+    }
+}
+
+extension Sequence where Element: Hashable {
+    /// For each element, how many equal ones precede it. As a rank, it keeps one line of each kind before a second one.
+    var repetitions: [Int] {
+        var counts: [Element: Int] = [:]
+        return map { element in
+            defer { counts[element, default: 0] += 1 }
+            return counts[element, default: 0]
+        }
+    }
+}

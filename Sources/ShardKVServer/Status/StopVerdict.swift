@@ -1,0 +1,73 @@
+import KVNode
+import KVSharding
+import KVWire
+
+/// Answers "may this node stop now?", for `shardkv node may-stop` and the admin path `/may-stop`.
+///
+/// Each of the node's shards must keep its minimum of members. A shard whose list is too short for that pauses during
+/// any stop. It must have all its other nodes, and one that has no other node needs a working disk. The durability
+/// level does not matter, because an orderly stop flushes all records.
+package struct StopVerdict: Sendable {
+    private let node: String
+    /// Why the node should keep running; empty = it may stop.
+    package let objections: [String]
+
+    package init(node: String, in cluster: ClusterStatus) {
+        self.node = node
+        objections = Self.objectionsOfShards(to: node, cluster) + Self.objectionsOfRegistry(to: node, cluster)
+    }
+
+    package var mayStop: Bool { objections.isEmpty }
+
+    /// One line.
+    package var text: String {
+        mayStop ? "\(node) may stop\n" : "\(node) must not stop now: \(objections.joined(separator: "; "))\n"
+    }
+
+    package var json: JSON {
+        .object([
+            ("node", .string(node)), ("may_stop", .boolean(mayStop)),
+            ("objections", .array(objections.map(JSON.string))),
+        ])
+    }
+
+    private static func objectionsOfShards(to node: String, _ cluster: ClusterStatus) -> [String] {
+        let (map, views, reliable) = (cluster.map, cluster.newestViews, cluster.reliableMembers)
+        var (short, last, missing) = ([Int](), [Int](), Set<String>())
+        for shard in map.shards {
+            let (owners, members) = (map.members(of: shard), views[shard]?.members.map(\.node) ?? [])
+            guard owners.contains(node) || members.contains(node) else { continue }
+            let others = reliable[shard, default: []].filter { $0 != node }
+            let wanted = owners.filter { $0 != node }
+            if others.count < min(wanted.count, map.minMembers(of: shard)) {
+                short.append(shard)
+                missing.formUnion(wanted.filter { !others.contains($0) })
+            } else if others.isEmpty {
+                last.append(shard)
+            }
+        }
+        var objections: [String] = []
+        if !short.isEmpty {
+            let nodes = missing.sorted(by: NaturalOrder.precedes).listed
+            objections.append("\(short.listedShards) would have too few members, since \(nodes) cannot stand in yet")
+        }
+        if !last.isEmpty, !hasWorkingDisk(node, cluster) {
+            objections.append("\(last.listedShards) would lose the only copy, which is in memory")
+        }
+        return objections
+    }
+
+    private static func hasWorkingDisk(_ node: String, _ cluster: ClusterStatus) -> Bool {
+        guard let status = cluster.statuses.first(where: { $0.node == node }) else {
+            // Above the level `memory`, no node starts without a disk.
+            return cluster.settings?.durability ?? .memory != .memory
+        }
+        return status.hasDisk && !status.reports(.diskFails)
+    }
+
+    /// Without the registry the other members cannot drop the node, so its shards would take no writes.
+    private static func objectionsOfRegistry(to node: String, _ cluster: ClusterStatus) -> [String] {
+        let failing = cluster.statuses.filter { $0.reports(.registryFails) }.map(\.node)
+        return failing.contains { $0 != node } ? ["the registry fails at \(failing.listed)"] : []
+    }
+}

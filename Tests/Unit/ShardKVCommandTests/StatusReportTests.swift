@@ -1,0 +1,92 @@
+import KVNode
+import KVSharding
+import KVWire
+import ShardKVServer
+import Testing
+
+@testable import ShardKVCommand
+
+@Suite struct StatusReportTests {
+    private func rows(_ text: String) -> Int {
+        text.split(separator: "\n", omittingEmptySubsequences: false).reduce(0) { $0 + $1.count / 120 + 1 }
+    }
+
+    /// The last third of the nodes is dead. The others wait or copy, and report every kind of problem at length.
+    @Test(arguments: [3, 12, 60]) func anOutageFitsTheScreen(nodeCount: Int) throws {
+        let map = try ShardMap.of(
+            hosts: (1...nodeCount).map { "shardkv-\($0).shardkv.production.svc.cluster.local" },
+            shards: (0..<256).map { shard in (0..<3).map { (shard + $0) % nodeCount + 1 } }
+        )
+        let words = String(repeating: "word ", count: 100)
+        let nodes = map.nodeNames.enumerated().map { index, name -> ClusterStatus.Node in
+            var status = GetStatusResponse(node: name, registry: words)
+            status.shards = map.shards(of: name).map {
+                ShardStatus(shard: $0, state: $0 % 2 == 0 ? .waiting : .joining, source: "n1")
+            }
+            status.problems = Problem.Kind.allCases.dropFirst(index < 2 ? 0 : 25).map {
+                Problem($0, .warning, name + words, remedy: words).report
+            }
+            let isDead = 3 * index >= 2 * nodeCount
+            return .init(
+                name: name,
+                address: "\(map.nodes[name]!)",
+                answer: isDead ? .failure(.init(words)) : .success(status)
+            )
+        }
+        let status = ClusterStatus(map: map, nodes: nodes)
+        let (report, whole) = (StatusReport(status), StatusReport(status, showsAll: true).text)
+        let text = report.text
+        for failure in [report.failure, report.readinessFailure] {
+            let line = try #require(failure).line
+            #expect(rows("$ shardkv status\n\(text)\(line)\n") <= 50, "\(text)")
+        }
+        #expect(text.contains("unreachable") && text.contains("more problems; --all shows them"))
+        #expect(whole.prefix(100) == text.prefix(100) && !whole.contains("…"))
+    }
+
+    @Test func manyWarningsDoNotHideACriticalProblem() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.statuses["n1"]?.problems = (1...40).map {
+            Problem(.linkDown, .warning, "link \($0)", remedy: "").report
+        }
+        #expect(StatusReport(cluster.status).failure == nil)
+        cluster.statuses["n2"]?.problems = [Problem(.memoryFull, .critical, "full", remedy: "").report]
+        let report = StatusReport(cluster.status)
+        #expect(report.text.contains("! link 18\n! full\n… and 22 more problems"))
+        #expect(report.failure?.exitCode == 3 && report.readinessFailure == nil)
+    }
+
+    @Test func silenceAloneIsNotCritical() throws {
+        var cluster = try ObservedCluster(nodes: 2)
+        for name in ["n1", "n2"] {
+            cluster.silence(name, hasEnded: true)
+            #expect(StatusReport(cluster.status).failure?.exitCode == 2)
+        }
+    }
+
+    @Test(arguments: [false, true]) func theWaitForRequestIDsShows(besideAProblem: Bool) throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.statuses["n1"]?.shards[0].idsRefusedMilliseconds = 4000
+        if besideAProblem { cluster.silence("n3") }
+        #expect(
+            StatusReport(cluster.status).text.contains("not ready yet: after the restart, writes with a request_id")
+        )
+    }
+
+    @Test func aRecoveryFitsTheScreenAndShowsEachOutcome() {
+        var report = RecoverOutput()
+        for shard in 1...254 {
+            report.add(RecoverResponse(text: "\(shard / 2) s old", outcome: .olderCopy), for: shard)
+        }
+        report.add(RecoverResponse(text: "whole", outcome: .nothingLost), for: 255)
+        report.add(RecoverResponse(text: "EMPTY", outcome: .allLost), for: 256)
+        let text = report.preview(on: Screen(isLimited: true))
+        #expect(rows(text) <= 45 && text.contains("shard 255: whole\n"))
+        #expect(text.hasPrefix("shard 256: EMPTY\nshard 1: 0 s old\nshards 2, 3: 1 s old\n"))
+    }
+
+    @Test func numbersThatJavaScriptWouldRoundAreStrings() {
+        let numbers = JSON.array([.integer(9_007_199_254_740_991), .integer(9_007_199_254_740_993)])
+        #expect(numbers.description == #"[9007199254740991, "9007199254740993"]"#)
+    }
+}

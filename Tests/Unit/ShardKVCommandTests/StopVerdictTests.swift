@@ -1,0 +1,24 @@
+import KVNode
+import KVWire
+import ShardKVServer
+import Testing
+
+@Suite struct StopVerdictTests {
+    @Test func aSingleReplicaNeedsAWorkingDisk() throws {
+        var cluster = try ObservedCluster(nodes: 1)
+        cluster.setMembers(["n1"])
+        #expect(!StopVerdict(node: "n1", in: cluster.status).mayStop)
+        cluster.statuses["n1"]?.hasDisk = true
+        #expect(StopVerdict(node: "n1", in: cluster.status).mayStop)
+        cluster.statuses["n1"]?.problems = [Problem(.diskFails, .critical, "fails", remedy: "").report]
+        #expect(!StopVerdict(node: "n1", in: cluster.status).mayStop)
+    }
+
+    @Test func aNodeThatDrainsCannotStandIn() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.setMembers(["n1", "n2", "n3"])
+        #expect(StopVerdict(node: "n1", in: cluster.status).text == "n1 may stop\n")
+        cluster.statuses["n2"]?.isDraining = true
+        #expect(StopVerdict(node: "n1", in: cluster.status).text.hasSuffix("since n2 cannot stand in yet\n"))
+    }
+}
