@@ -73,6 +73,7 @@ completion fish usr/share/fish/vendor_completions.d/shardkv.fish
 
 install -D -m 644 packaging/shardkv@.service "$root/usr/lib/systemd/system/shardkv@.service"
 install -D -m 644 -t "$root/usr/share/doc/shardkv/examples" packaging/node.env packaging/prometheus/*.yml
+install -D -m 644 packaging/grafana/dashboard.json "$root/usr/share/doc/shardkv/examples/grafana-dashboard.json"
 install -D -m 644 -t "$root/usr/share/doc/shardkv" CHANGELOG.md docs/operations.md
 install -m 755 scripts/{rolling-restart,make-certificates,requirements}.sh "$root/usr/share/doc/shardkv/examples/"
 install -D -m 644 LICENSE "$root/usr/share/doc/shardkv/copyright"

@@ -76,3 +76,25 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, source: ca.pem }
             exp_annotations: { summary: a certificate of ca.pem on a expires within two weeks }
+  - interval: 1m
+    input_series:
+      # A member is up while any node reaches it.
+      - series: 'shardkv_etcd_member_up{instance="a", member="e1", address="h1:2379"}'
+        values: "0x20"
+      - series: 'shardkv_etcd_member_up{instance="b", member="e1", address="h1:2379"}'
+        values: "1x5 0x14"
+      - series: 'shardkv_problem{instance="a", kind="single_point_of_failure", severity="notice"}'
+        values: "1x20"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: ShardKVEtcdMemberDown
+      - eval_time: 10m
+        alertname: ShardKVEtcdMemberDown
+        exp_alerts:
+          - exp_labels: { severity: warning, member: e1, address: "h1:2379" }
+            exp_annotations: { summary: "etcd's member e1 at h1:2379 is down" }
+      - eval_time: 20m
+        alertname: ShardKVSinglePointOfFailure
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations: { summary: "one more failure can stop writes: see shardkv status" }

@@ -32,6 +32,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the network of {{ $labels.nodes }} fails ({{ $labels.kind }})"
+      - alert: ShardKVEtcdMemberDown
+        expr: max by (job, member, address) (shardkv_etcd_member_up) == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "etcd's member {{ $labels.member }} at {{ $labels.address }} is down"
+      - alert: ShardKVSinglePointOfFailure
+        expr: max by (job) (shardkv_problem{kind="single_point_of_failure"})
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "one more failure can stop writes: see shardkv status"
       - alert: ShardKVCertificateExpires
         expr: shardkv_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }

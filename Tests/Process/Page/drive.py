@@ -66,6 +66,7 @@ def drive_real_cluster(browser: Browser, cluster: Cluster, shards: list[list[str
     seconds = time.monotonic() - killed
     assert len(browser.texts("#shards .missing")) == 3 * SHARD_COUNT // len(NAMES)
     assert browser.texts("#nodes .critical .name") == ["n4"]
+    browser.wait_for("#tolerance .verdict", "Survives nothing")
     problem = cluster.problems()[0]
     assert browser.texts("#problems .summary")[0] == problem["summary"], problem
     browser.wait_for("#problems .remedy", problem["remedy"])
@@ -103,6 +104,7 @@ def drive_made_up_clusters(browser: Browser, page: bytes) -> None:
             browser.open(made_up.serve(page, make(names, shard_count)))
             assert browser.texts("#nodes .name") == names and len(browser.texts("#shards .chip")) == 3 * shard_count
             assert browser.evaluate("[document.body, byId('node-card')].every(e => e.scrollWidth <= e.clientWidth)")
+            assert browser.texts("#tolerance .member.critical") == (["kv-2 down"] if make is made_up.broken else [])
             browser.photograph(PICTURES / f"{node_count}-{make.__name__}")
         note(f"{node_count} made-up nodes with {shard_count} shards", "all are shown, and nothing scrolls sideways")
 

@@ -35,7 +35,10 @@ def healthy(names: list[str], shard_count: int) -> dict[str, Any]:
             {"shard": shard, "state": "serving", "keys": 400_000 + 37 * shard, "bytes": 90 * MIB} for shard in held
         ]
         nodes.append(node)
-    return {"ready": True, "problems": [], "obstacles": [], "nodes": nodes, "shards": shards}
+    status = {"ready": True, "problems": [], "obstacles": [], "nodes": nodes, "shards": shards}
+    survives = {"process": True, "host": True, "zone": True, "summary": "survives the loss of any host or any zone"}
+    etcd = [{"name": name, "address": "10.0.1.1:2379", "up": True, "failure": ""} for name in names[:3]]
+    return status | {"survives": survives, "etcd_members": etcd}
 
 
 def broken(names: list[str], shard_count: int) -> dict[str, Any]:
@@ -50,6 +53,9 @@ def broken(names: list[str], shard_count: int) -> dict[str, Any]:
     registry["summary"] = f"{names[0]}: the registry fails, so no shard can change its nodes: etcd does not answer"
     registry["remedy"] = "repair the registry or the network to it, and stop no node meanwhile"
     status |= {"ready": False, "problems": [problem, registry]}
+    status["survives"] = dict.fromkeys(["process", "host", "zone"], False)
+    status["survives"]["summary"] = "survives nothing: one more failure can cause an outage"
+    status["etcd_members"][1] |= {"up": False, "failure": "Connection refused"}
     status["nodes"][1] = {field: down[field] for field in ("node", "address", "zone")} | {"error": "no answer"}
     for shard in status["shards"]:
         shard["members"] = [member for member in shard["members"] if member != name]

@@ -15,7 +15,7 @@ package final class Etcd: Sendable {
     /// The client port of a member that has a machine of its own.
     package static let standardPort = 2379
 
-    private let members: [Member]
+    private let roster: Mutex<[Member]>
     private let hosts: Hosts?
     private let certificates: TestCertificates?
     private let options: [String]
@@ -37,11 +37,12 @@ package final class Etcd: Sendable {
         launcher: @escaping Cluster.Launcher = { _ in [] },
         directory: URL? = nil
     ) throws {
-        members = try names.map { name in
+        let members = try names.map { name in
             let ports = hosts == nil ? try freePorts(3) : [Self.standardPort, 2380, 2381]
             let host = hosts?.addresses[name] ?? "127.0.0.1"
             return Member(name: name, host: host, clientPort: ports[0], peerPort: ports[1], observerPort: ports[2])
         }
+        roster = Mutex(members)
         self.hosts = hosts
         self.certificates = certificates
         // A single member has no peer to wait for, and elects itself sooner with these times.
@@ -59,6 +60,7 @@ package final class Etcd: Sendable {
         return etcd
     }
 
+    private var members: [Member] { roster.withLock { $0 } }
     package var names: [String] { members.map(\.name) }
     /// The client port of the first member.
     package var port: Int { members[0].clientPort }
@@ -78,7 +80,8 @@ package final class Etcd: Sendable {
     }
 
     /// Starts one member, and does not wait for it.
-    package func launch(_ name: String) throws {
+    /// - Parameter more: more options of etcd.
+    package func launch(_ name: String, options more: [String] = []) throws {
         let member = members.first { $0.name == name }!
         func peer(_ member: Member) -> String { "http://\(member.host):\(member.peerPort)" }
         let client = "\(certificates == nil ? "http" : "https")://\(member.host):\(member.clientPort)"
@@ -91,12 +94,36 @@ package final class Etcd: Sendable {
             words += ["--client-cert-auth", "--trusted-ca-file", certificates.authority]
         }
         let process = try RunningProcess(
-            words + options,
+            words + options + more,
             executable: Binary.provided("etcd"),
             by: launcher("etcd-\(name)") + (hosts?.enter(name) ?? []),
             log: folder.newLog("etcd-\(name)")
         )
         processes.withLock { $0[name] = process }
+    }
+
+    /// Removes a stopped member, and starts a new one with the same name at other ports.
+    package func replace(_ name: String) async throws {
+        let (index, other) = (names.firstIndex(of: name)!, members.first { $0.name != name }!)
+        let list = await call("cluster/member/list", "{}", at: other) ?? ""
+        guard let id = list.matches(of: /"ID":\s*"(\d+)",\s*"name":\s*"(\w+)"/).first(where: { $0.2 == name })?.1 else {
+            throw HarnessError("etcd has no member \(name): \(list)")
+        }
+        let (host, ports) = (members[index].host, try freePorts(3))
+        let changes = [("remove", #"{"ID": "\#(id)"}"#), ("add", #"{"peerURLs": ["http://\#(host):\#(ports[1])"]}"#)]
+        for (change, body) in changes {
+            // etcd refuses changes until its members have been connected for 5 s.
+            try await eventually("etcd takes the \(change)") {
+                await call("cluster/member/\(change)", body, at: other) != nil
+            }
+        }
+        roster.withLock {
+            $0[index] = Member(name: name, host: host, clientPort: ports[0], peerPort: ports[1], observerPort: ports[2])
+        }
+        // The new member exits if the one that it asks has not applied the change. A read waits for that.
+        for member in members where member.name != name { _ = await call("kv/range", #"{"key": "AA=="}"#, at: member) }
+        try FileManager.default.removeItem(atPath: dataPath(name))
+        try launch(name, options: ["--initial-cluster-state", "existing"])
     }
 
     /// Sends a signal to all members.

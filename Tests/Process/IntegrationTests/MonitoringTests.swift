@@ -1,0 +1,82 @@
+import Foundation
+import TestCluster
+import Testing
+
+extension ProcessTests {
+    /// The reference cluster with few shards, and with an admin port at n1.
+    @Suite(.serialized)
+    struct MonitoringTests {
+        private let cluster: Cluster
+        private let adminPort: Int
+
+        init() async throws {
+            let port = try freePorts(1)[0]
+            var options = Cluster.Options()
+            options.placement = .planned(["--shards", "6"])
+            options.launcher = { $0 == "n1" ? ["/usr/bin/env", "SHARDKV_SERVER_ADMIN_LISTEN=127.0.0.1:\(port)"] : [] }
+            cluster = try await Cluster.started(options)
+            adminPort = port
+        }
+
+        private func metrics() async -> String { await http("GET /metrics", port: adminPort) ?? "" }
+
+        /// Waits until `status` says `ready`, and has all these parts.
+        private func status(with parts: String...) async throws -> String {
+            var text = ""
+            try await eventually("status says \(parts)") {
+                let status = try await cluster.run("status")
+                text = status.text
+                return status.exitCode == 0 && text.hasPrefix("ready\n") && parts.allSatisfy(text.contains)
+            }
+            return text
+        }
+
+        @Test func aMemberOfEtcdDiesAndIsReplaced() async throws {
+            let etcd = try #require(cluster.etcd)
+            let (safe, allUp) = ("\nsurvives the loss of any process", "etcd members: n1 up, n2 up, n3 up\n")
+            #expect(try await !status(with: safe, allUp).contains("note: etcd"))
+
+            await etcd.stop("n3")
+            let text = try await status(with: "etcd members: n1 up, n2 up, n3 down\n")
+            #expect(text.contains("note: etcd's member n3 at 127.0.0.1:") && text.contains("\nsurvives nothing"))
+            #expect(text.contains("note: the loss of one member would cost etcd its quorum"))
+            try await eventually("the metrics show it") {
+                let lines = await metrics().split(separator: "\n")
+                return lines.contains(#"shardkv_survives_loss{scope="process"} 0"#)
+                    && lines.contains { $0.hasPrefix(#"shardkv_etcd_member_up{member="n3""#) && $0.hasSuffix(" 0") }
+            }
+
+            // No server has the new member's address in its --registry.
+            try await etcd.replace("n3")
+            #expect(try await !status(with: safe, allUp).contains("note: etcd"))
+        }
+
+        private struct Dashboard: Decodable {
+            struct Panel: Decodable { let targets: [Target]? }
+            struct Target: Decodable { let expr: String }
+
+            let panels: [Panel]
+        }
+
+        @Test func theQueriesOfGrafanaAreValidAndNameExportedMetrics() async throws {
+            let text = try Repository.text(of: "packaging/grafana/dashboard.json")
+            let panels = try JSONDecoder().decode(Dashboard.self, from: Data(text.utf8)).panels
+            let queries = panels.flatMap { $0.targets ?? [] }.map { $0.expr.replacing("$__rate_interval", with: "1m") }
+            let rules = queries.enumerated().map { "{record: query\($0), expr: '\($1)'}" }.joined(separator: ", ")
+            let file = cluster.directory.appending(path: "queries.yml")
+            try Data("groups: [{name: grafana, rules: [\(rules)]}]".utf8).write(to: file)
+            let promtool = try Binary.provided("promtool")
+            let check = try await RunningProcess(["check", "rules", file.path], executable: promtool).finish()
+            #expect(check.exitCode == 0 && !queries.isEmpty, "\(check.text) \(check.errors)")
+
+            try await eventually("n1 has probed etcd") { await metrics().contains("shardkv_etcd_member_up") }
+            let exported = await metrics().matches(of: /# TYPE (\w+) (\w+)/).map {
+                $0.2 == "histogram" ? "\($0.1)_bucket" : "\($0.1)"
+            }
+            let alerts = try Repository.text(of: "packaging/prometheus/alerts.yml")
+            let selected = queries.joined(separator: " ").matches(of: /(\w+)\{/).map { "\($0.1)" }
+            let named = (text + alerts).matches(of: /shardkv_\w+/).map { "\($0.0)" }
+            #expect(Set(selected + named).subtracting(exported) == [])
+        }
+    }
+}
