@@ -20,6 +20,7 @@ TYPE_NAMES = {
     "Error": "ErrorDetails",
     "GetShardContentsResponse.GetShardValue": "ShardValue",
     "Member": "View.Member",
+    "Policy": "PolicyReport",
     "RegistryEntry": "HeartbeatResponse.ViewEntry",
     "Settings": "SettingsReport",
     "WriteResponse": "MutationResponse",
@@ -29,6 +30,7 @@ NOT_GENERATED = {"CallId": "CallID", "SetResponse": "MutationResponse", "DeleteR
 # Two words are an argument's label and its name.
 FIELD_NAMES = {
     "GatherResponse.now_ms": "now",
+    "GetPlanResponse.planned": "isPlanned",
     "GetPositionsResponse.Position.mixed": "isMixed",
     "GetStatusResponse.draining": "isDraining",
     "GetStatusResponse.num_shards": "shardCount",
@@ -41,10 +43,12 @@ FIELD_NAMES = {
     "PeerStatus.lost": "isLost",
     "PeerStatus.reached": "isReached",
     "PeerStatus.unstable": "isUnstable",
+    "Policy.planned": "isPlanned",
     "RecoverRequest.confirmed": "isConfirmed",
     "RecoverRequest.node": "recipient",
     "RecoverRequest.without": "without node",
     "RecoverResponse.message": "text",
+    "RemovalReport.in_force": "isInForce",
     "ReplicateSetResponse.durable": "isDurable",
     "ReplicateSetResponse.taken": "isTaken",
     "ShardStatus.epoch": "view",

@@ -616,6 +616,321 @@ void   kv__change_settings_request__free_unpacked
   assert(message->base.descriptor == &kv__change_settings_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__policy__init
+                     (Kv__Policy         *message)
+{
+  static const Kv__Policy init_value = KV__POLICY__INIT;
+  *message = init_value;
+}
+size_t kv__policy__get_packed_size
+                     (const Kv__Policy *message)
+{
+  assert(message->base.descriptor == &kv__policy__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__policy__pack
+                     (const Kv__Policy *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__policy__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__policy__pack_to_buffer
+                     (const Kv__Policy *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__policy__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__Policy *
+       kv__policy__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__Policy *)
+     protobuf_c_message_unpack (&kv__policy__descriptor,
+                                allocator, len, data);
+}
+void   kv__policy__free_unpacked
+                     (Kv__Policy *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__policy__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__get_policy_request__init
+                     (Kv__GetPolicyRequest         *message)
+{
+  static const Kv__GetPolicyRequest init_value = KV__GET_POLICY_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__get_policy_request__get_packed_size
+                     (const Kv__GetPolicyRequest *message)
+{
+  assert(message->base.descriptor == &kv__get_policy_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__get_policy_request__pack
+                     (const Kv__GetPolicyRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__get_policy_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__get_policy_request__pack_to_buffer
+                     (const Kv__GetPolicyRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__get_policy_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__GetPolicyRequest *
+       kv__get_policy_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__GetPolicyRequest *)
+     protobuf_c_message_unpack (&kv__get_policy_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__get_policy_request__free_unpacked
+                     (Kv__GetPolicyRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__get_policy_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__change_policy_request__init
+                     (Kv__ChangePolicyRequest         *message)
+{
+  static const Kv__ChangePolicyRequest init_value = KV__CHANGE_POLICY_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__change_policy_request__get_packed_size
+                     (const Kv__ChangePolicyRequest *message)
+{
+  assert(message->base.descriptor == &kv__change_policy_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__change_policy_request__pack
+                     (const Kv__ChangePolicyRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__change_policy_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__change_policy_request__pack_to_buffer
+                     (const Kv__ChangePolicyRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__change_policy_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ChangePolicyRequest *
+       kv__change_policy_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ChangePolicyRequest *)
+     protobuf_c_message_unpack (&kv__change_policy_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__change_policy_request__free_unpacked
+                     (Kv__ChangePolicyRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__change_policy_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__get_plan_request__init
+                     (Kv__GetPlanRequest         *message)
+{
+  static const Kv__GetPlanRequest init_value = KV__GET_PLAN_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__get_plan_request__get_packed_size
+                     (const Kv__GetPlanRequest *message)
+{
+  assert(message->base.descriptor == &kv__get_plan_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__get_plan_request__pack
+                     (const Kv__GetPlanRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__get_plan_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__get_plan_request__pack_to_buffer
+                     (const Kv__GetPlanRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__get_plan_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__GetPlanRequest *
+       kv__get_plan_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__GetPlanRequest *)
+     protobuf_c_message_unpack (&kv__get_plan_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__get_plan_request__free_unpacked
+                     (Kv__GetPlanRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__get_plan_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__get_plan_response__init
+                     (Kv__GetPlanResponse         *message)
+{
+  static const Kv__GetPlanResponse init_value = KV__GET_PLAN_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__get_plan_response__get_packed_size
+                     (const Kv__GetPlanResponse *message)
+{
+  assert(message->base.descriptor == &kv__get_plan_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__get_plan_response__pack
+                     (const Kv__GetPlanResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__get_plan_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__get_plan_response__pack_to_buffer
+                     (const Kv__GetPlanResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__get_plan_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__GetPlanResponse *
+       kv__get_plan_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__GetPlanResponse *)
+     protobuf_c_message_unpack (&kv__get_plan_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__get_plan_response__free_unpacked
+                     (Kv__GetPlanResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__get_plan_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__replica_move__init
+                     (Kv__ReplicaMove         *message)
+{
+  static const Kv__ReplicaMove init_value = KV__REPLICA_MOVE__INIT;
+  *message = init_value;
+}
+size_t kv__replica_move__get_packed_size
+                     (const Kv__ReplicaMove *message)
+{
+  assert(message->base.descriptor == &kv__replica_move__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__replica_move__pack
+                     (const Kv__ReplicaMove *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__replica_move__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__replica_move__pack_to_buffer
+                     (const Kv__ReplicaMove *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__replica_move__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ReplicaMove *
+       kv__replica_move__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ReplicaMove *)
+     protobuf_c_message_unpack (&kv__replica_move__descriptor,
+                                allocator, len, data);
+}
+void   kv__replica_move__free_unpacked
+                     (Kv__ReplicaMove *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__replica_move__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__removal_report__init
+                     (Kv__RemovalReport         *message)
+{
+  static const Kv__RemovalReport init_value = KV__REMOVAL_REPORT__INIT;
+  *message = init_value;
+}
+size_t kv__removal_report__get_packed_size
+                     (const Kv__RemovalReport *message)
+{
+  assert(message->base.descriptor == &kv__removal_report__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__removal_report__pack
+                     (const Kv__RemovalReport *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__removal_report__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__removal_report__pack_to_buffer
+                     (const Kv__RemovalReport *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__removal_report__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__RemovalReport *
+       kv__removal_report__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__RemovalReport *)
+     protobuf_c_message_unpack (&kv__removal_report__descriptor,
+                                allocator, len, data);
+}
+void   kv__removal_report__free_unpacked
+                     (Kv__RemovalReport *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__removal_report__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__recover_request__init
                      (Kv__RecoverRequest         *message)
 {
@@ -2565,6 +2880,655 @@ const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
   (ProtobufCMessageInit) kv__change_settings_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor kv__policy__field_descriptors[8] =
+{
+  {
+    "planned",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Policy, planned),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "shards",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Policy, shards),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "replicas",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Policy, replicas),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "min_members",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Policy, min_members),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "replace_after_ms",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Policy, replace_after_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "paused_ms",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Policy, paused_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__Policy, n_removed),
+    offsetof(Kv__Policy, removed),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "shard_map",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Policy, shard_map),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__policy__field_indices_by_name[] = {
+  3,   /* field[3] = min_members */
+  5,   /* field[5] = paused_ms */
+  0,   /* field[0] = planned */
+  6,   /* field[6] = removed */
+  4,   /* field[4] = replace_after_ms */
+  2,   /* field[2] = replicas */
+  7,   /* field[7] = shard_map */
+  1,   /* field[1] = shards */
+};
+static const ProtobufCIntRange kv__policy__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 8 }
+};
+const ProtobufCMessageDescriptor kv__policy__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.Policy",
+  "Policy",
+  "Kv__Policy",
+  "kv",
+  sizeof(Kv__Policy),
+  8,
+  kv__policy__field_descriptors,
+  kv__policy__field_indices_by_name,
+  1,  kv__policy__number_ranges,
+  (ProtobufCMessageInit) kv__policy__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+#define kv__get_policy_request__field_descriptors NULL
+#define kv__get_policy_request__field_indices_by_name NULL
+#define kv__get_policy_request__number_ranges NULL
+const ProtobufCMessageDescriptor kv__get_policy_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetPolicyRequest",
+  "GetPolicyRequest",
+  "Kv__GetPolicyRequest",
+  "kv",
+  sizeof(Kv__GetPolicyRequest),
+  0,
+  kv__get_policy_request__field_descriptors,
+  kv__get_policy_request__field_indices_by_name,
+  0,  kv__get_policy_request__number_ranges,
+  (ProtobufCMessageInit) kv__get_policy_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__change_policy_request__field_descriptors[7] =
+{
+  {
+    "mode",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangePolicyRequest, mode),
+    &kv__placement_mode__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "replicas",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Kv__ChangePolicyRequest, new_replicas_case),
+    offsetof(Kv__ChangePolicyRequest, replicas),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "min_members",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Kv__ChangePolicyRequest, new_min_members_case),
+    offsetof(Kv__ChangePolicyRequest, min_members),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "replace_after_ms",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    offsetof(Kv__ChangePolicyRequest, new_replace_after_case),
+    offsetof(Kv__ChangePolicyRequest, replace_after_ms),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pause_ms",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    offsetof(Kv__ChangePolicyRequest, new_pause_case),
+    offsetof(Kv__ChangePolicyRequest, pause_ms),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "remove",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__ChangePolicyRequest, n_remove),
+    offsetof(Kv__ChangePolicyRequest, remove),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "add",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__ChangePolicyRequest, n_add),
+    offsetof(Kv__ChangePolicyRequest, add),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__change_policy_request__field_indices_by_name[] = {
+  6,   /* field[6] = add */
+  2,   /* field[2] = min_members */
+  0,   /* field[0] = mode */
+  4,   /* field[4] = pause_ms */
+  5,   /* field[5] = remove */
+  3,   /* field[3] = replace_after_ms */
+  1,   /* field[1] = replicas */
+};
+static const ProtobufCIntRange kv__change_policy_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor kv__change_policy_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ChangePolicyRequest",
+  "ChangePolicyRequest",
+  "Kv__ChangePolicyRequest",
+  "kv",
+  sizeof(Kv__ChangePolicyRequest),
+  7,
+  kv__change_policy_request__field_descriptors,
+  kv__change_policy_request__field_indices_by_name,
+  1,  kv__change_policy_request__number_ranges,
+  (ProtobufCMessageInit) kv__change_policy_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_plan_request__field_descriptors[2] =
+{
+  {
+    "without",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__GetPlanRequest, n_without),
+    offsetof(Kv__GetPlanRequest, without),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "node",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPlanRequest, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_plan_request__field_indices_by_name[] = {
+  1,   /* field[1] = node */
+  0,   /* field[0] = without */
+};
+static const ProtobufCIntRange kv__get_plan_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__get_plan_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetPlanRequest",
+  "GetPlanRequest",
+  "Kv__GetPlanRequest",
+  "kv",
+  sizeof(Kv__GetPlanRequest),
+  2,
+  kv__get_plan_request__field_descriptors,
+  kv__get_plan_request__field_indices_by_name,
+  1,  kv__get_plan_request__number_ranges,
+  (ProtobufCMessageInit) kv__get_plan_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_plan_response__field_descriptors[12] =
+{
+  {
+    "planned",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPlanResponse, planned),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "nodes",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__GetPlanResponse, n_nodes),
+    offsetof(Kv__GetPlanResponse, nodes),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "awaited_nodes",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPlanResponse, awaited_nodes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "silent",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__GetPlanResponse, n_silent),
+    offsetof(Kv__GetPlanResponse, silent),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "moves",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetPlanResponse, n_moves),
+    offsetof(Kv__GetPlanResponse, moves),
+    &kv__replica_move__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "summary",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPlanResponse, summary),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "notes",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__GetPlanResponse, n_notes),
+    offsetof(Kv__GetPlanResponse, notes),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "map_epoch",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPlanResponse, map_epoch),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "serving_replicas",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPlanResponse, serving_replicas),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "copying_replicas",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPlanResponse, copying_replicas),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "copied_bytes",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPlanResponse, copied_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removal",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetPlanResponse, removal),
+    &kv__removal_report__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_plan_response__field_indices_by_name[] = {
+  2,   /* field[2] = awaited_nodes */
+  10,   /* field[10] = copied_bytes */
+  9,   /* field[9] = copying_replicas */
+  7,   /* field[7] = map_epoch */
+  4,   /* field[4] = moves */
+  1,   /* field[1] = nodes */
+  6,   /* field[6] = notes */
+  0,   /* field[0] = planned */
+  11,   /* field[11] = removal */
+  8,   /* field[8] = serving_replicas */
+  3,   /* field[3] = silent */
+  5,   /* field[5] = summary */
+};
+static const ProtobufCIntRange kv__get_plan_response__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 12 }
+};
+const ProtobufCMessageDescriptor kv__get_plan_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetPlanResponse",
+  "GetPlanResponse",
+  "Kv__GetPlanResponse",
+  "kv",
+  sizeof(Kv__GetPlanResponse),
+  12,
+  kv__get_plan_response__field_descriptors,
+  kv__get_plan_response__field_indices_by_name,
+  1,  kv__get_plan_response__number_ranges,
+  (ProtobufCMessageInit) kv__get_plan_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__replica_move__field_descriptors[3] =
+{
+  {
+    "shard",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReplicaMove, shard),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "source",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReplicaMove, source),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "target",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReplicaMove, target),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__replica_move__field_indices_by_name[] = {
+  0,   /* field[0] = shard */
+  1,   /* field[1] = source */
+  2,   /* field[2] = target */
+};
+static const ProtobufCIntRange kv__replica_move__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__replica_move__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ReplicaMove",
+  "ReplicaMove",
+  "Kv__ReplicaMove",
+  "kv",
+  sizeof(Kv__ReplicaMove),
+  3,
+  kv__replica_move__field_descriptors,
+  kv__replica_move__field_indices_by_name,
+  1,  kv__replica_move__number_ranges,
+  (ProtobufCMessageInit) kv__replica_move__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__removal_report__field_descriptors[5] =
+{
+  {
+    "in_force",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RemovalReport, in_force),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "refusal",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RemovalReport, refusal),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "replicas_left",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RemovalReport, replicas_left),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "obstacles",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__RemovalReport, n_obstacles),
+    offsetof(Kv__RemovalReport, obstacles),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "last_copies",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_INT32,
+    offsetof(Kv__RemovalReport, n_last_copies),
+    offsetof(Kv__RemovalReport, last_copies),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__removal_report__field_indices_by_name[] = {
+  0,   /* field[0] = in_force */
+  4,   /* field[4] = last_copies */
+  3,   /* field[3] = obstacles */
+  1,   /* field[1] = refusal */
+  2,   /* field[2] = replicas_left */
+};
+static const ProtobufCIntRange kv__removal_report__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor kv__removal_report__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.RemovalReport",
+  "RemovalReport",
+  "Kv__RemovalReport",
+  "kv",
+  sizeof(Kv__RemovalReport),
+  5,
+  kv__removal_report__field_descriptors,
+  kv__removal_report__field_indices_by_name,
+  1,  kv__removal_report__number_ranges,
+  (ProtobufCMessageInit) kv__removal_report__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor kv__recover_request__field_descriptors[6] =
 {
   {
@@ -2835,6 +3799,36 @@ const ProtobufCEnumDescriptor kv__shard_state__descriptor =
   kv__shard_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
+static const ProtobufCEnumValue kv__placement_mode__enum_values_by_number[3] =
+{
+  { "SAME_MODE", "KV__PLACEMENT_MODE__SAME_MODE", 0 },
+  { "PLANNED", "KV__PLACEMENT_MODE__PLANNED", 1 },
+  { "FILE", "KV__PLACEMENT_MODE__FILE", 2 },
+};
+static const ProtobufCIntRange kv__placement_mode__value_ranges[] = {
+{0, 0},{0, 3}
+};
+static const ProtobufCEnumValueIndex kv__placement_mode__enum_values_by_name[3] =
+{
+  { "FILE", 2 },
+  { "PLANNED", 1 },
+  { "SAME_MODE", 0 },
+};
+const ProtobufCEnumDescriptor kv__placement_mode__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "kv.PlacementMode",
+  "PlacementMode",
+  "Kv__PlacementMode",
+  "kv",
+  3,
+  kv__placement_mode__enum_values_by_number,
+  3,
+  kv__placement_mode__enum_values_by_name,
+  1,
+  kv__placement_mode__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
 static const ProtobufCEnumValue kv__recovery_outcome__enum_values_by_number[7] =
 {
   { "NO_RECOVERY", "KV__RECOVERY_OUTCOME__NO_RECOVERY", 0 },
@@ -2873,16 +3867,22 @@ const ProtobufCEnumDescriptor kv__recovery_outcome__descriptor =
   kv__recovery_outcome__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor kv__admin__method_descriptors[5] =
+static const ProtobufCMethodDescriptor kv__admin__method_descriptors[8] =
 {
   { "GetStatus", &kv__get_status_request__descriptor, &kv__get_status_response__descriptor },
   { "Recover", &kv__recover_request__descriptor, &kv__recover_response__descriptor },
   { "RaiseVersions", &kv__raise_versions_request__descriptor, &kv__raise_versions_response__descriptor },
   { "ChangeSettings", &kv__change_settings_request__descriptor, &kv__settings__descriptor },
   { "GetTop", &kv__get_top_request__descriptor, &kv__get_top_response__descriptor },
+  { "GetPolicy", &kv__get_policy_request__descriptor, &kv__policy__descriptor },
+  { "ChangePolicy", &kv__change_policy_request__descriptor, &kv__policy__descriptor },
+  { "GetPlan", &kv__get_plan_request__descriptor, &kv__get_plan_response__descriptor },
 };
 const unsigned kv__admin__method_indices_by_name[] = {
+  6,        /* ChangePolicy */
   3,        /* ChangeSettings */
+  7,        /* GetPlan */
+  5,        /* GetPolicy */
   0,        /* GetStatus */
   4,        /* GetTop */
   2,        /* RaiseVersions */
@@ -2895,7 +3895,7 @@ const ProtobufCServiceDescriptor kv__admin__descriptor =
   "Admin",
   "Kv__Admin",
   "kv",
-  5,
+  8,
   kv__admin__method_descriptors,
   kv__admin__method_indices_by_name
 };
@@ -2938,6 +3938,30 @@ void kv__admin__get_top(ProtobufCService *service,
 {
   assert(service->descriptor == &kv__admin__descriptor);
   service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__admin__get_policy(ProtobufCService *service,
+                           const Kv__GetPolicyRequest *input,
+                           Kv__Policy_Closure closure,
+                           void *closure_data)
+{
+  assert(service->descriptor == &kv__admin__descriptor);
+  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__admin__change_policy(ProtobufCService *service,
+                              const Kv__ChangePolicyRequest *input,
+                              Kv__Policy_Closure closure,
+                              void *closure_data)
+{
+  assert(service->descriptor == &kv__admin__descriptor);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__admin__get_plan(ProtobufCService *service,
+                         const Kv__GetPlanRequest *input,
+                         Kv__GetPlanResponse_Closure closure,
+                         void *closure_data)
+{
+  assert(service->descriptor == &kv__admin__descriptor);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__admin__init (Kv__Admin_Service *service,
                       Kv__Admin_ServiceDestroy destroy)

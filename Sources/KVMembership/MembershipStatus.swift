@@ -185,6 +185,12 @@ package struct MembershipStatus: Sendable {
     /// Nil = this node has started with shards, or the planner has given it its share.
     package var awaitedShare: AwaitedShare? { planning.awaitedShare(known) }
 
+    /// The node that runs the planner.
+    package var firstPlanner: String { PlanningSchedule.firstPlanner(known, replicas) }
+
+    /// What this node would tell the planner of the nodes.
+    package var plannerObservation: Planner.Observation { planning.observation(known) }
+
     // MARK: Shutdown
 
     /// Another node takes over a shard of this process: as a member, or while it copies. A node that the map wants has

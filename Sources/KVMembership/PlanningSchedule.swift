@@ -56,6 +56,15 @@ struct PlanningSchedule: Sendable {
 
     func awaitedShare(_ known: Knowledge) -> AwaitedShare? { history.awaitedShare(known) }
 
+    func observation(_ known: Knowledge) -> Planner.Observation {
+        var conditions: [String: Planner.Condition] = [:]
+        for name in [known.node] + known.links.calledNodes {
+            let planned = known.roster.policy.map { history.condition(of: name, $0, known) }
+            conditions[name] = planned ?? (known.reaches(name) ? .steady : .silent)
+        }
+        return Planner.Observation(conditions: conditions, stopped: Set(draining))
+    }
+
     /// Call it at each tick, with the numbers that `begin` takes.
     mutating func observe(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) {
         history.observe(known, replicas, revision: revision, change: change)
@@ -79,9 +88,9 @@ struct PlanningSchedule: Sendable {
             (isFirstPlanner, settled, undone) = (false, nil, nil)
             return nil
         }
-        var (conditions, nearlyFull) = ([String: Planner.Condition](), [String: Int]())
-        for name in [known.node] + known.links.calledNodes {
-            conditions[name] = history.condition(of: name, policy, known)
+        let conditions = observation(known).conditions
+        var nearlyFull: [String: Int] = [:]
+        for name in conditions.keys {
             let percent = known.capacity(of: name).memoryPercent
             if known.reaches(name), percent >= Planner.Fill.limit { nearlyFull[name] = percent / 5 }
         }
@@ -124,6 +133,12 @@ struct PlanningSchedule: Sendable {
 
     /// The next moves follow soon after the copies of the last ones.
     private var pause: UInt64 { history.isMoving ? period / 4 : period }
+
+    /// The first of the planners, as this node sees them.
+    static func firstPlanner(_ known: Knowledge, _ replicas: [Replica]) -> String {
+        let primaries = replicas.lazy.compactMap { $0.view?.primary?.node }
+        return primaries.first { $0 == known.node ? !known.isLeaving : known.isStaying($0) } ?? known.node
+    }
 
     /// This node's place among the planners; nil = it is none. The primaries come first, by their shards, and then the
     /// other nodes. Those that are silent or about to end do not count.

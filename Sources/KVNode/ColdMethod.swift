@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVWire
 
 /// A method off the hot path: decodes its request, answers it, and allocates as it likes.
@@ -96,13 +97,24 @@ struct ColdMethod: Sendable {
         },
         "kv.Admin.ChangeSettings": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try ChangeSettingsRequest(decoding: frame.payload)
-            let address = handler.address(of: frame)
-            handler.node.environment.changeSettings(request.change) { result in
-                switch result {
-                case .success(let settings): address.send(settings)
-                case .failure(let error): address.send(error)
-                }
-            }
+            handler.node.environment.changeSettings(request.change, reply(to: frame, handler))
+            return nil
+        },
+        "kv.Admin.GetPolicy": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+            _ = try GetPolicyRequest(decoding: frame.payload)
+            handler.node.environment.changePolicy(ChangePolicyRequest(), reply(to: frame, handler))
+            return nil
+        },
+        "kv.Admin.ChangePolicy": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+            let request = try ChangePolicyRequest(decoding: frame.payload)
+            handler.node.environment.changePolicy(request, reply(to: frame, handler))
+            return nil
+        },
+        "kv.Admin.GetPlan": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+            var request = try GetPlanRequest(decoding: frame.payload)
+            if request.node.isEmpty { request.node = handler.node.membership { $0.firstPlanner } }
+            if try handler.relay(request, frame, to: request.node, now: now) { return nil }
+            handler.node.environment.forecast(request, at: handler.node, reply(to: frame, handler))
             return nil
         },
         "kv.Kv.Authenticate": ColdMethod { (handler, frame, now, output) throws(RPCError) in
@@ -138,6 +150,19 @@ struct ColdMethod: Sendable {
             table[method] = handler
         }
         return table
+    }
+
+    /// A completion that answers the request.
+    private static func reply<Response: Message>(to frame: RequestFrame, _ handler: NodeHandler)
+        -> @Sendable (Result<Response, RPCError>) -> Void
+    {
+        let address = handler.address(of: frame)
+        return { result in
+            switch result {
+            case .success(let response): address.send(response)
+            case .failure(let error): address.send(error)
+            }
+        }
     }
 
     private static func unary<Request: RequestMessage>(

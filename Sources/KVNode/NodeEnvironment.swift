@@ -43,6 +43,19 @@ package protocol NodeEnvironment: Sendable {
         _ change: SettingsChange,
         _ completion: @escaping @Sendable (Result<SettingsReport, RPCError>) -> Void
     )
+
+    /// Changes the cluster's policy in the registry. An empty change only reads it.
+    func changePolicy(
+        _ change: ChangePolicyRequest,
+        _ completion: @escaping @Sendable (Result<PolicyReport, RPCError>) -> Void
+    )
+
+    /// Runs the planner on what the node knows, off the event loops, and writes nothing.
+    func forecast(
+        _ request: GetPlanRequest,
+        at node: Node,
+        _ completion: @escaping @Sendable (Result<GetPlanResponse, RPCError>) -> Void
+    )
 }
 
 extension NodeEnvironment {
@@ -55,5 +68,20 @@ extension NodeEnvironment {
         _ completion: @escaping @Sendable (Result<SettingsReport, RPCError>) -> Void
     ) {
         completion(.failure(RPCError(.failedPrecondition, "the settings of this cluster are fixed")))
+    }
+
+    package func changePolicy(
+        _ change: ChangePolicyRequest,
+        _ completion: @escaping @Sendable (Result<PolicyReport, RPCError>) -> Void
+    ) {
+        completion(.failure(RPCError(.failedPrecondition, "the policy of this cluster is fixed")))
+    }
+
+    package func forecast(
+        _ request: GetPlanRequest,
+        at node: Node,
+        _ completion: @escaping @Sendable (Result<GetPlanResponse, RPCError>) -> Void
+    ) {
+        completion(.failure(RPCError(.failedPrecondition, "this cluster does not show its plans")))
     }
 }

@@ -12,6 +12,10 @@ import Synchronization
 
 /// The real world of a node: connections to other servers, the registry, and this machine's clocks.
 final class ServerEnvironment: NodeEnvironment {
+    /// Each of an operator's calls reads the registry, and may run the planner.
+    private static let maxOperatorCalls = 8
+
+    private let operatorCalls = Atomic(0)
     private let clock = SteadyClock()
     private let eventLoopGroup: any EventLoopGroup
     private let registry: any Registry
@@ -82,10 +86,43 @@ final class ServerEnvironment: NodeEnvironment {
         _ change: SettingsChange,
         _ completion: @escaping @Sendable (Result<SettingsReport, RPCError>) -> Void
     ) {
-        Task {
-            do throws(RPCError) { completion(.success(try await StoredSettings(registry).change(change))) } catch {
-                completion(.failure(error))
+        serve(completion) { [registry] () throws(RPCError) in try await StoredSettings(registry).change(change) }
+    }
+
+    func changePolicy(
+        _ change: ChangePolicyRequest,
+        _ completion: @escaping @Sendable (Result<PolicyReport, RPCError>) -> Void
+    ) {
+        serve(completion) { [registry] () throws(RPCError) in try await StoredPolicy(registry).change(change) }
+    }
+
+    func forecast(
+        _ request: GetPlanRequest,
+        at node: Node,
+        _ completion: @escaping @Sendable (Result<GetPlanResponse, RPCError>) -> Void
+    ) {
+        serve(completion) { [registry] () throws(RPCError) in
+            let observation = node.plannerObservation
+            let statuses: [GetStatusResponse] = await withCheckedContinuation { continuation in
+                node.survey(observation.conditions) { continuation.resume(returning: $0) }
             }
+            let record = try await StoredPolicy(registry).record()
+            return try Forecast(record, statuses: statuses, observation: observation).answer(request)
+        }
+    }
+
+    /// Runs an operator's call in a task, unless too many are running.
+    private func serve<Answer: Sendable>(
+        _ completion: @escaping @Sendable (Result<Answer, RPCError>) -> Void,
+        _ body: @escaping @Sendable @concurrent () async throws(RPCError) -> Answer
+    ) {
+        guard operatorCalls.add(1, ordering: .relaxed).newValue <= Self.maxOperatorCalls else {
+            operatorCalls.subtract(1, ordering: .relaxed)
+            return completion(.failure(RPCError(.unavailable, "too many administrative calls at once: try again")))
+        }
+        Task {
+            defer { operatorCalls.subtract(1, ordering: .relaxed) }
+            do throws(RPCError) { completion(.success(try await body())) } catch { completion(.failure(error)) }
         }
     }
 

@@ -38,8 +38,8 @@ struct Asker {
             return Request(method: .set, payload: SetRequest(key: hotKey, value: value).encoded())
         default:
             // A wrong token would take the permissions away.
-            // Random settings would make the cluster refuse the requests that check it.
-            let methods = Method.all.map(\.method).filter { $0 != .changeSettings }
+            // Random settings or policies would make the cluster refuse the requests that check it.
+            let methods = Method.all.map(\.method).filter { $0 != .changeSettings && $0 != .changePolicy }
             let method = fuzzer.pick(methods.filter { !mayRead || $0 != .authenticate })
             return Request(method: method, payload: fuzzer.payload(of: method))
         }

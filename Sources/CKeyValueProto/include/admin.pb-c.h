@@ -33,6 +33,13 @@ typedef struct Kv__GetTopResponse__Prefix Kv__GetTopResponse__Prefix;
 typedef struct Kv__GetTopResponse__SlowRequest Kv__GetTopResponse__SlowRequest;
 typedef struct Kv__Settings Kv__Settings;
 typedef struct Kv__ChangeSettingsRequest Kv__ChangeSettingsRequest;
+typedef struct Kv__Policy Kv__Policy;
+typedef struct Kv__GetPolicyRequest Kv__GetPolicyRequest;
+typedef struct Kv__ChangePolicyRequest Kv__ChangePolicyRequest;
+typedef struct Kv__GetPlanRequest Kv__GetPlanRequest;
+typedef struct Kv__GetPlanResponse Kv__GetPlanResponse;
+typedef struct Kv__ReplicaMove Kv__ReplicaMove;
+typedef struct Kv__RemovalReport Kv__RemovalReport;
 typedef struct Kv__RecoverRequest Kv__RecoverRequest;
 typedef struct Kv__RecoverResponse Kv__RecoverResponse;
 typedef struct Kv__RaiseVersionsRequest Kv__RaiseVersionsRequest;
@@ -61,6 +68,18 @@ typedef enum _Kv__ShardState {
   KV__SHARD_STATE__WAITING = 4
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_STATE)
 } Kv__ShardState;
+/*
+ * What places the shards.
+ */
+typedef enum _Kv__PlacementMode {
+  KV__PLACEMENT_MODE__SAME_MODE = 0,
+  KV__PLACEMENT_MODE__PLANNED = 1,
+  /*
+   * It goes with no other change.
+   */
+  KV__PLACEMENT_MODE__FILE = 2
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__PLACEMENT_MODE)
+} Kv__PlacementMode;
 /*
  * What a recovery does to a shard. A greater number is worse.
  */
@@ -546,6 +565,246 @@ struct  Kv__ChangeSettingsRequest
 
 
 /*
+ * What the planner aims at.
+ */
+struct  Kv__Policy
+{
+  ProtobufCMessage base;
+  /*
+   * False = the cluster follows a map file, and the fields up to `removed` are empty.
+   */
+  protobuf_c_boolean planned;
+  uint32_t shards;
+  uint32_t replicas;
+  /*
+   * A shard with fewer members refuses writes.
+   */
+  uint32_t min_members;
+  /*
+   * How long a node is silent before others get its shards.
+   */
+  uint64_t replace_after_ms;
+  /*
+   * The time that is left of a pause.
+   */
+  uint64_t paused_ms;
+  /*
+   * The nodes that are to have no shards.
+   */
+  size_t n_removed;
+  char **removed;
+  /*
+   * Only in the answer to a change to the mode FILE: the planner's last shard map, as JSON.
+   */
+  char *shard_map;
+};
+#define KV__POLICY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__policy__descriptor) \
+    , 0, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string }
+
+
+struct  Kv__GetPolicyRequest
+{
+  ProtobufCMessage base;
+};
+#define KV__GET_POLICY_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_policy_request__descriptor) \
+     }
+
+
+typedef enum {
+  KV__CHANGE_POLICY_REQUEST__NEW_REPLICAS__NOT_SET = 0,
+  KV__CHANGE_POLICY_REQUEST__NEW_REPLICAS_REPLICAS = 2
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__CHANGE_POLICY_REQUEST__NEW_REPLICAS__CASE)
+} Kv__ChangePolicyRequest__NewReplicasCase;
+
+typedef enum {
+  KV__CHANGE_POLICY_REQUEST__NEW_MIN_MEMBERS__NOT_SET = 0,
+  KV__CHANGE_POLICY_REQUEST__NEW_MIN_MEMBERS_MIN_MEMBERS = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__CHANGE_POLICY_REQUEST__NEW_MIN_MEMBERS__CASE)
+} Kv__ChangePolicyRequest__NewMinMembersCase;
+
+typedef enum {
+  KV__CHANGE_POLICY_REQUEST__NEW_REPLACE_AFTER__NOT_SET = 0,
+  KV__CHANGE_POLICY_REQUEST__NEW_REPLACE_AFTER_REPLACE_AFTER_MS = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__CHANGE_POLICY_REQUEST__NEW_REPLACE_AFTER__CASE)
+} Kv__ChangePolicyRequest__NewReplaceAfterCase;
+
+typedef enum {
+  KV__CHANGE_POLICY_REQUEST__NEW_PAUSE__NOT_SET = 0,
+  KV__CHANGE_POLICY_REQUEST__NEW_PAUSE_PAUSE_MS = 5
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__CHANGE_POLICY_REQUEST__NEW_PAUSE__CASE)
+} Kv__ChangePolicyRequest__NewPauseCase;
+
+/*
+ * A field that is not set keeps its value. Any node answers, once the registry has the change, and a retry does no
+ * harm. FAILED_PRECONDITION = too few nodes would stay, or the cluster follows a map file.
+ */
+struct  Kv__ChangePolicyRequest
+{
+  ProtobufCMessage base;
+  Kv__PlacementMode mode;
+  /*
+   * Nodes that are to have no shards. GetPlan tells whether the others can take them, and when that is done.
+   */
+  size_t n_remove;
+  char **remove;
+  /*
+   * Removed nodes that may have shards again.
+   */
+  size_t n_add;
+  char **add;
+  Kv__ChangePolicyRequest__NewReplicasCase new_replicas_case;
+  union {
+    uint32_t replicas;
+  };
+  Kv__ChangePolicyRequest__NewMinMembersCase new_min_members_case;
+  union {
+    /*
+     * 0 = the default.
+     */
+    uint32_t min_members;
+  };
+  Kv__ChangePolicyRequest__NewReplaceAfterCase new_replace_after_case;
+  union {
+    /*
+     * At least 1000.
+     */
+    uint64_t replace_after_ms;
+  };
+  Kv__ChangePolicyRequest__NewPauseCase new_pause_case;
+  union {
+    /*
+     * No replica moves for so long; 0 ends a pause.
+     */
+    uint64_t pause_ms;
+  };
+};
+#define KV__CHANGE_POLICY_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__change_policy_request__descriptor) \
+    , KV__PLACEMENT_MODE__SAME_MODE, 0,NULL, 0,NULL, KV__CHANGE_POLICY_REQUEST__NEW_REPLICAS__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_MIN_MEMBERS__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_REPLACE_AFTER__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_PAUSE__NOT_SET, {0} }
+
+
+/*
+ * Asks what the planner would move if no pause were in force, and silent nodes stayed away. Changes nothing.
+ */
+struct  Kv__GetPlanRequest
+{
+  ProtobufCMessage base;
+  /*
+   * Plan as if these nodes were removed.
+   */
+  size_t n_without;
+  char **without;
+  /*
+   * The node that is to answer; the recipient asks it. Empty = the node that runs the planner.
+   */
+  char *node;
+};
+#define KV__GET_PLAN_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_plan_request__descriptor) \
+    , 0,NULL, (char *)protobuf_c_empty_string }
+
+
+struct  Kv__GetPlanResponse
+{
+  ProtobufCMessage base;
+  /*
+   * False = the cluster follows a map file, and this is the plan for the mode PLANNED.
+   */
+  protobuf_c_boolean planned;
+  /*
+   * The nodes of the shard map; before the first map, those that have registered.
+   */
+  size_t n_nodes;
+  char **nodes;
+  /*
+   * The first shard map waits for so many nodes; 0 = it exists.
+   */
+  uint32_t awaited_nodes;
+  /*
+   * The nodes that do not answer.
+   */
+  size_t n_silent;
+  char **silent;
+  size_t n_moves;
+  Kv__ReplicaMove **moves;
+  /*
+   * The moves, in one line.
+   */
+  char *summary;
+  /*
+   * Why the planner does not do more.
+   */
+  size_t n_notes;
+  char **notes;
+  /*
+   * The progress of the copies, at the nodes that have the shard map of this epoch.
+   */
+  uint64_t map_epoch;
+  uint32_t serving_replicas;
+  uint32_t copying_replicas;
+  uint64_t copied_bytes;
+  /*
+   * Set if the request has `without`.
+   */
+  Kv__RemovalReport *removal;
+};
+#define KV__GET_PLAN_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_plan_response__descriptor) \
+    , 0, 0,NULL, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, 0, NULL }
+
+
+struct  Kv__ReplicaMove
+{
+  ProtobufCMessage base;
+  int32_t shard;
+  /*
+   * Empty = the shard gains a replica.
+   */
+  char *source;
+  /*
+   * Empty = the shard loses a replica.
+   */
+  char *target;
+};
+#define KV__REPLICA_MOVE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__replica_move__descriptor) \
+    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
+ * How far the planner is in emptying some nodes. They can be stopped once the map lacks them and last_copies is empty.
+ */
+struct  Kv__RemovalReport
+{
+  ProtobufCMessage base;
+  /*
+   * The policy has all of them as removed.
+   */
+  protobuf_c_boolean in_force;
+  /*
+   * Why ChangePolicy would refuse to remove them; empty = it would not.
+   */
+  char *refusal;
+  uint32_t replicas_left;
+  /*
+   * Why the removal cannot finish without an operator, each with its remedy.
+   */
+  size_t n_obstacles;
+  char **obstacles;
+  /*
+   * The shards that have no member left, and of which those nodes may have the last copy.
+   */
+  size_t n_last_copies;
+  int32_t *last_copies;
+};
+#define KV__REMOVAL_REPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__removal_report__descriptor) \
+    , 0, (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL }
+
+
+/*
  * An operator's word that a node will not come back with what it had of a shard, or that a reported loss is known.
  */
 struct  Kv__RecoverRequest
@@ -879,6 +1138,139 @@ Kv__ChangeSettingsRequest *
 void   kv__change_settings_request__free_unpacked
                      (Kv__ChangeSettingsRequest *message,
                       ProtobufCAllocator *allocator);
+/* Kv__Policy methods */
+void   kv__policy__init
+                     (Kv__Policy         *message);
+size_t kv__policy__get_packed_size
+                     (const Kv__Policy   *message);
+size_t kv__policy__pack
+                     (const Kv__Policy   *message,
+                      uint8_t             *out);
+size_t kv__policy__pack_to_buffer
+                     (const Kv__Policy   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__Policy *
+       kv__policy__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__policy__free_unpacked
+                     (Kv__Policy *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__GetPolicyRequest methods */
+void   kv__get_policy_request__init
+                     (Kv__GetPolicyRequest         *message);
+size_t kv__get_policy_request__get_packed_size
+                     (const Kv__GetPolicyRequest   *message);
+size_t kv__get_policy_request__pack
+                     (const Kv__GetPolicyRequest   *message,
+                      uint8_t             *out);
+size_t kv__get_policy_request__pack_to_buffer
+                     (const Kv__GetPolicyRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__GetPolicyRequest *
+       kv__get_policy_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__get_policy_request__free_unpacked
+                     (Kv__GetPolicyRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__ChangePolicyRequest methods */
+void   kv__change_policy_request__init
+                     (Kv__ChangePolicyRequest         *message);
+size_t kv__change_policy_request__get_packed_size
+                     (const Kv__ChangePolicyRequest   *message);
+size_t kv__change_policy_request__pack
+                     (const Kv__ChangePolicyRequest   *message,
+                      uint8_t             *out);
+size_t kv__change_policy_request__pack_to_buffer
+                     (const Kv__ChangePolicyRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ChangePolicyRequest *
+       kv__change_policy_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__change_policy_request__free_unpacked
+                     (Kv__ChangePolicyRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__GetPlanRequest methods */
+void   kv__get_plan_request__init
+                     (Kv__GetPlanRequest         *message);
+size_t kv__get_plan_request__get_packed_size
+                     (const Kv__GetPlanRequest   *message);
+size_t kv__get_plan_request__pack
+                     (const Kv__GetPlanRequest   *message,
+                      uint8_t             *out);
+size_t kv__get_plan_request__pack_to_buffer
+                     (const Kv__GetPlanRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__GetPlanRequest *
+       kv__get_plan_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__get_plan_request__free_unpacked
+                     (Kv__GetPlanRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__GetPlanResponse methods */
+void   kv__get_plan_response__init
+                     (Kv__GetPlanResponse         *message);
+size_t kv__get_plan_response__get_packed_size
+                     (const Kv__GetPlanResponse   *message);
+size_t kv__get_plan_response__pack
+                     (const Kv__GetPlanResponse   *message,
+                      uint8_t             *out);
+size_t kv__get_plan_response__pack_to_buffer
+                     (const Kv__GetPlanResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__GetPlanResponse *
+       kv__get_plan_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__get_plan_response__free_unpacked
+                     (Kv__GetPlanResponse *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__ReplicaMove methods */
+void   kv__replica_move__init
+                     (Kv__ReplicaMove         *message);
+size_t kv__replica_move__get_packed_size
+                     (const Kv__ReplicaMove   *message);
+size_t kv__replica_move__pack
+                     (const Kv__ReplicaMove   *message,
+                      uint8_t             *out);
+size_t kv__replica_move__pack_to_buffer
+                     (const Kv__ReplicaMove   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ReplicaMove *
+       kv__replica_move__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__replica_move__free_unpacked
+                     (Kv__ReplicaMove *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__RemovalReport methods */
+void   kv__removal_report__init
+                     (Kv__RemovalReport         *message);
+size_t kv__removal_report__get_packed_size
+                     (const Kv__RemovalReport   *message);
+size_t kv__removal_report__pack
+                     (const Kv__RemovalReport   *message,
+                      uint8_t             *out);
+size_t kv__removal_report__pack_to_buffer
+                     (const Kv__RemovalReport   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__RemovalReport *
+       kv__removal_report__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__removal_report__free_unpacked
+                     (Kv__RemovalReport *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__RecoverRequest methods */
 void   kv__recover_request__init
                      (Kv__RecoverRequest         *message);
@@ -1008,6 +1400,27 @@ typedef void (*Kv__Settings_Closure)
 typedef void (*Kv__ChangeSettingsRequest_Closure)
                  (const Kv__ChangeSettingsRequest *message,
                   void *closure_data);
+typedef void (*Kv__Policy_Closure)
+                 (const Kv__Policy *message,
+                  void *closure_data);
+typedef void (*Kv__GetPolicyRequest_Closure)
+                 (const Kv__GetPolicyRequest *message,
+                  void *closure_data);
+typedef void (*Kv__ChangePolicyRequest_Closure)
+                 (const Kv__ChangePolicyRequest *message,
+                  void *closure_data);
+typedef void (*Kv__GetPlanRequest_Closure)
+                 (const Kv__GetPlanRequest *message,
+                  void *closure_data);
+typedef void (*Kv__GetPlanResponse_Closure)
+                 (const Kv__GetPlanResponse *message,
+                  void *closure_data);
+typedef void (*Kv__ReplicaMove_Closure)
+                 (const Kv__ReplicaMove *message,
+                  void *closure_data);
+typedef void (*Kv__RemovalReport_Closure)
+                 (const Kv__RemovalReport *message,
+                  void *closure_data);
 typedef void (*Kv__RecoverRequest_Closure)
                  (const Kv__RecoverRequest *message,
                   void *closure_data);
@@ -1047,6 +1460,18 @@ struct Kv__Admin_Service
                   const Kv__GetTopRequest *input,
                   Kv__GetTopResponse_Closure closure,
                   void *closure_data);
+  void (*get_policy)(Kv__Admin_Service *service,
+                     const Kv__GetPolicyRequest *input,
+                     Kv__Policy_Closure closure,
+                     void *closure_data);
+  void (*change_policy)(Kv__Admin_Service *service,
+                        const Kv__ChangePolicyRequest *input,
+                        Kv__Policy_Closure closure,
+                        void *closure_data);
+  void (*get_plan)(Kv__Admin_Service *service,
+                   const Kv__GetPlanRequest *input,
+                   Kv__GetPlanResponse_Closure closure,
+                   void *closure_data);
 };
 typedef void (*Kv__Admin_ServiceDestroy)(Kv__Admin_Service *);
 void kv__admin__init (Kv__Admin_Service *service,
@@ -1059,7 +1484,10 @@ void kv__admin__init (Kv__Admin_Service *service,
       function_prefix__ ## recover,\
       function_prefix__ ## raise_versions,\
       function_prefix__ ## change_settings,\
-      function_prefix__ ## get_top  }
+      function_prefix__ ## get_top,\
+      function_prefix__ ## get_policy,\
+      function_prefix__ ## change_policy,\
+      function_prefix__ ## get_plan  }
 void kv__admin__get_status(ProtobufCService *service,
                            const Kv__GetStatusRequest *input,
                            Kv__GetStatusResponse_Closure closure,
@@ -1080,10 +1508,23 @@ void kv__admin__get_top(ProtobufCService *service,
                         const Kv__GetTopRequest *input,
                         Kv__GetTopResponse_Closure closure,
                         void *closure_data);
+void kv__admin__get_policy(ProtobufCService *service,
+                           const Kv__GetPolicyRequest *input,
+                           Kv__Policy_Closure closure,
+                           void *closure_data);
+void kv__admin__change_policy(ProtobufCService *service,
+                              const Kv__ChangePolicyRequest *input,
+                              Kv__Policy_Closure closure,
+                              void *closure_data);
+void kv__admin__get_plan(ProtobufCService *service,
+                         const Kv__GetPlanRequest *input,
+                         Kv__GetPlanResponse_Closure closure,
+                         void *closure_data);
 
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    kv__shard_state__descriptor;
+extern const ProtobufCEnumDescriptor    kv__placement_mode__descriptor;
 extern const ProtobufCEnumDescriptor    kv__recovery_outcome__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_response__descriptor;
@@ -1102,6 +1543,13 @@ extern const ProtobufCMessageDescriptor kv__get_top_response__prefix__descriptor
 extern const ProtobufCMessageDescriptor kv__get_top_response__slow_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__settings__descriptor;
 extern const ProtobufCMessageDescriptor kv__change_settings_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__policy__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_policy_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__change_policy_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_plan_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_plan_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__replica_move__descriptor;
+extern const ProtobufCMessageDescriptor kv__removal_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__recover_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__recover_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor;

@@ -44,13 +44,25 @@ extension Node {
 
     /// Asks the nodes what they hold, and runs the round again.
     private func measure(_ round: PlanningRound) {
-        let others = round.planner.conditions.filter { $0.key != name && $0.value.answers }.keys.sorted()
+        survey(round.planner.conditions) { [self] statuses in
+            var measured = round
+            measured.planner.memory = Dictionary(statuses.map { ($0.node, Planner.Memory($0)) }) { $1 }
+            environment.after(milliseconds: 0) { [measured] in self.run(measured) }
+        }
+    }
+
+    /// What this node would tell the planner of the nodes.
+    package var plannerObservation: Planner.Observation { membership { $0.plannerObservation } }
+
+    /// Collects the statuses of this node, and of the others that are not silent.
+    package func survey(
+        _ conditions: [String: Planner.Condition],
+        _ completion: @escaping @Sendable ([GetStatusResponse]) -> Void
+    ) {
+        let others = conditions.filter { $0.key != name && $0.value.answers }.keys.sorted()
         let survey = Survey(awaited: others.count + 1)
         @Sendable func take(_ status: GetStatusResponse?) {
-            guard let memory = survey.take(status) else { return }
-            var measured = round
-            measured.planner.memory = memory
-            environment.after(milliseconds: 0) { [measured] in self.run(measured) }
+            if let statuses = survey.take(status) { completion(statuses) }
         }
         for other in others {
             environment.send(GetStatusRequest(), to: other, timeoutMilliseconds: UInt32(times.isolation)) {
@@ -63,16 +75,16 @@ extension Node {
 
 /// Collects the answers of several nodes.
 private final class Survey: Sendable {
-    private let state: Mutex<(awaited: Int, memory: [String: Planner.Memory])>
+    private let state: Mutex<(awaited: Int, statuses: [GetStatusResponse])>
 
-    init(awaited: Int) { state = Mutex((awaited, [:])) }
+    init(awaited: Int) { state = Mutex((awaited, [])) }
 
     /// - Returns: all answers, after the last one.
-    func take(_ status: GetStatusResponse?) -> [String: Planner.Memory]? {
+    func take(_ status: GetStatusResponse?) -> [GetStatusResponse]? {
         state.withLock { state in
-            if let status { state.memory[status.node] = Planner.Memory(status) }
+            if let status { state.statuses.append(status) }
             state.awaited -= 1
-            return state.awaited == 0 ? state.memory : nil
+            return state.awaited == 0 ? state.statuses : nil
         }
     }
 }

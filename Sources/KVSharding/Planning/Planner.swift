@@ -28,6 +28,18 @@ package struct Planner: Sendable {
         package var canJoin: Bool { isSteady || self == .returned }
     }
 
+    /// What a node knows of the others from following them over time. No status shows it.
+    package struct Observation: Sendable {
+        package let conditions: [String: Condition]
+        /// The nodes that have announced their end.
+        package let stopped: Set<String>
+
+        package init(conditions: [String: Condition], stopped: Set<String>) {
+            self.conditions = conditions
+            self.stopped = stopped
+        }
+    }
+
     /// How full a node may be, in percent of its memory for records. The gaps keep shards from moving back and forth.
     package enum Fill {
         /// A shard whose members are about to end may fill a node so far.

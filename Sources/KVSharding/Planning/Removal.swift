@@ -7,9 +7,6 @@ package struct Removal: Sendable {
     /// The shards that have no member left, and of which those nodes may have the last copy.
     package private(set) var lastCopies: [Int] = []
 
-    /// That of nodes which have nothing.
-    package init() {}
-
     /// - Parameter planner: its policy has the nodes as removed.
     /// - Throws: what its plan throws.
     package init(of names: [String], _ planner: Planner) throws(ShardMapError) {

@@ -66,6 +66,23 @@ public enum ShardState: UInt8, Sendable, CaseIterable {
     }
 }
 
+/// What places the shards.
+public enum PlacementMode: UInt8, Sendable, CaseIterable {
+    case sameMode = 0
+    case planned = 1
+    /// It goes with no other change.
+    case file = 2
+
+    /// A value that this version does not know counts as the first one.
+    @inlinable public init(_ value: Kv__PlacementMode) {
+        switch value.rawValue {
+        case 1: self = .planned
+        case 2: self = .file
+        default: self = .sameMode
+        }
+    }
+}
+
 /// What a recovery does to a shard. A greater number is worse.
 public enum RecoveryOutcome: UInt8, Sendable, CaseIterable {
     /// The request does not apply, or is an acknowledgement.

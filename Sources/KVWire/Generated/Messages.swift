@@ -3196,6 +3196,491 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     }
 }
 
+/// What the planner aims at.
+package struct PolicyReport: GeneratedMessage, Hashable {
+    /// False = the cluster follows a map file, and the fields up to `removed` are empty.
+    package var isPlanned: Bool
+    package var shards: Int
+    package var replicas: Int
+    /// A shard with fewer members refuses writes.
+    package var minMembers: Int
+    /// How long a node is silent before others get its shards.
+    package var replaceAfterMilliseconds: UInt64
+    /// The time that is left of a pause.
+    package var pausedMilliseconds: UInt64
+    /// The nodes that are to have no shards.
+    package var removed: [String]
+    /// Only in the answer to a change to the mode FILE: the planner's last shard map, as JSON.
+    package var shardMap: String
+
+    package init(
+        isPlanned: Bool = false,
+        shards: Int = 0,
+        replicas: Int = 0,
+        minMembers: Int = 0,
+        replaceAfterMilliseconds: UInt64 = 0,
+        pausedMilliseconds: UInt64 = 0,
+        removed: [String] = [],
+        shardMap: String = ""
+    ) {
+        self.isPlanned = isPlanned
+        self.shards = shards
+        self.replicas = replicas
+        self.minMembers = minMembers
+        self.replaceAfterMilliseconds = replaceAfterMilliseconds
+        self.pausedMilliseconds = pausedMilliseconds
+        self.removed = removed
+        self.shardMap = shardMap
+    }
+
+    package init(_ message: Kv__Policy) {
+        self.isPlanned = message.planned != 0
+        self.shards = Int(clamping: message.shards)
+        self.replicas = Int(clamping: message.replicas)
+        self.minMembers = Int(clamping: message.min_members)
+        self.replaceAfterMilliseconds = message.replace_after_ms
+        self.pausedMilliseconds = message.paused_ms
+        self.removed = UnsafeBufferPointer(start: message.removed, count: message.n_removed).map { String(cString: $0!) }
+        self.shardMap = String(cString: message.shard_map!)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 62
+        count += 7 * self.removed.count
+        for element in self.removed { count += element.utf8.count }
+        count += self.shardMap.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__Policy {
+        var message = Kv__Policy()
+        kv__policy__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__Policy {
+        var message = Self.blank
+        message.planned = self.isPlanned ? 1 : 0
+        message.shards = UInt32(clamping: self.shards)
+        message.replicas = UInt32(clamping: self.replicas)
+        message.min_members = UInt32(clamping: self.minMembers)
+        message.replace_after_ms = self.replaceAfterMilliseconds
+        message.paused_ms = self.pausedMilliseconds
+        message.n_removed = self.removed.count
+        message.removed = arena.list(self.removed) { element, arena in arena.text(element) }
+        message.shard_map = arena.text(self.shardMap)
+        return message
+    }
+}
+
+package struct GetPolicyRequest: GeneratedMessage, Hashable {
+
+    package init(
+    ) {
+    }
+
+    package init(_ message: Kv__GetPolicyRequest) {
+    }
+
+    package var maxEncodedBytes: Int {
+        1
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetPolicyRequest {
+        var message = Kv__GetPolicyRequest()
+        kv__get_policy_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetPolicyRequest {
+        Self.blank
+    }
+}
+
+/// A field that is not set keeps its value. Any node answers, once the registry has the change, and a retry does no
+/// harm. FAILED_PRECONDITION = too few nodes would stay, or the cluster follows a map file.
+package struct ChangePolicyRequest: GeneratedMessage, Hashable {
+    package var mode: PlacementMode
+    package var replicas: Int?
+    /// 0 = the default.
+    package var minMembers: Int?
+    /// At least 1000.
+    package var replaceAfterMilliseconds: UInt64?
+    /// No replica moves for so long; 0 ends a pause.
+    package var pauseMilliseconds: UInt64?
+    /// Nodes that are to have no shards. GetPlan tells whether the others can take them, and when that is done.
+    package var remove: [String]
+    /// Removed nodes that may have shards again.
+    package var add: [String]
+
+    package init(
+        mode: PlacementMode = .sameMode,
+        replicas: Int? = nil,
+        minMembers: Int? = nil,
+        replaceAfterMilliseconds: UInt64? = nil,
+        pauseMilliseconds: UInt64? = nil,
+        remove: [String] = [],
+        add: [String] = []
+    ) {
+        self.mode = mode
+        self.replicas = replicas
+        self.minMembers = minMembers
+        self.replaceAfterMilliseconds = replaceAfterMilliseconds
+        self.pauseMilliseconds = pauseMilliseconds
+        self.remove = remove
+        self.add = add
+    }
+
+    package init(_ message: Kv__ChangePolicyRequest) {
+        self.mode = PlacementMode(message.mode)
+        switch message.new_replicas_case.rawValue {
+        case 2: self.replicas = .some(Int(clamping: message.replicas))
+        default: self.replicas = nil
+        }
+        switch message.new_min_members_case.rawValue {
+        case 3: self.minMembers = .some(Int(clamping: message.min_members))
+        default: self.minMembers = nil
+        }
+        switch message.new_replace_after_case.rawValue {
+        case 4: self.replaceAfterMilliseconds = .some(message.replace_after_ms)
+        default: self.replaceAfterMilliseconds = nil
+        }
+        switch message.new_pause_case.rawValue {
+        case 5: self.pauseMilliseconds = .some(message.pause_ms)
+        default: self.pauseMilliseconds = nil
+        }
+        self.remove = UnsafeBufferPointer(start: message.remove, count: message.n_remove).map { String(cString: $0!) }
+        self.add = UnsafeBufferPointer(start: message.add, count: message.n_add).map { String(cString: $0!) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 56
+        count += 7 * self.remove.count
+        for element in self.remove { count += element.utf8.count }
+        count += 7 * self.add.count
+        for element in self.add { count += element.utf8.count }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__ChangePolicyRequest {
+        var message = Kv__ChangePolicyRequest()
+        kv__change_policy_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ChangePolicyRequest {
+        var message = Self.blank
+        message.mode = Kv__PlacementMode(UInt32(self.mode.rawValue))
+        if case .some(let value) = self.replicas {
+            message.new_replicas_case = .init(2)
+            message.replicas = UInt32(clamping: value)
+        }
+        if case .some(let value) = self.minMembers {
+            message.new_min_members_case = .init(3)
+            message.min_members = UInt32(clamping: value)
+        }
+        if case .some(let value) = self.replaceAfterMilliseconds {
+            message.new_replace_after_case = .init(4)
+            message.replace_after_ms = value
+        }
+        if case .some(let value) = self.pauseMilliseconds {
+            message.new_pause_case = .init(5)
+            message.pause_ms = value
+        }
+        message.n_remove = self.remove.count
+        message.remove = arena.list(self.remove) { element, arena in arena.text(element) }
+        message.n_add = self.add.count
+        message.add = arena.list(self.add) { element, arena in arena.text(element) }
+        return message
+    }
+}
+
+/// Asks what the planner would move if no pause were in force, and silent nodes stayed away. Changes nothing.
+package struct GetPlanRequest: GeneratedMessage, Hashable {
+    /// Plan as if these nodes were removed.
+    package var without: [String]
+    /// The node that is to answer; the recipient asks it. Empty = the node that runs the planner.
+    package var node: String
+
+    package init(
+        without: [String] = [],
+        node: String = ""
+    ) {
+        self.without = without
+        self.node = node
+    }
+
+    package init(_ message: Kv__GetPlanRequest) {
+        self.without = UnsafeBufferPointer(start: message.without, count: message.n_without).map { String(cString: $0!) }
+        self.node = String(cString: message.node!)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 14
+        count += 7 * self.without.count
+        for element in self.without { count += element.utf8.count }
+        count += self.node.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetPlanRequest {
+        var message = Kv__GetPlanRequest()
+        kv__get_plan_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetPlanRequest {
+        var message = Self.blank
+        message.n_without = self.without.count
+        message.without = arena.list(self.without) { element, arena in arena.text(element) }
+        message.node = arena.text(self.node)
+        return message
+    }
+}
+
+package struct GetPlanResponse: GeneratedMessage, Hashable {
+    /// False = the cluster follows a map file, and this is the plan for the mode PLANNED.
+    package var isPlanned: Bool
+    /// The nodes of the shard map; before the first map, those that have registered.
+    package var nodes: [String]
+    /// The first shard map waits for so many nodes; 0 = it exists.
+    package var awaitedNodes: Int
+    /// The nodes that do not answer.
+    package var silent: [String]
+    package var moves: [ReplicaMove]
+    /// The moves, in one line.
+    package var summary: String
+    /// Why the planner does not do more.
+    package var notes: [String]
+    /// The progress of the copies, at the nodes that have the shard map of this epoch.
+    package var mapEpoch: UInt64
+    package var servingReplicas: Int
+    package var copyingReplicas: Int
+    package var copiedBytes: UInt64
+    /// Set if the request has `without`.
+    package var removal: RemovalReport?
+
+    package init(
+        isPlanned: Bool = false,
+        nodes: [String] = [],
+        awaitedNodes: Int = 0,
+        silent: [String] = [],
+        moves: [ReplicaMove] = [],
+        summary: String = "",
+        notes: [String] = [],
+        mapEpoch: UInt64 = 0,
+        servingReplicas: Int = 0,
+        copyingReplicas: Int = 0,
+        copiedBytes: UInt64 = 0,
+        removal: RemovalReport? = nil
+    ) {
+        self.isPlanned = isPlanned
+        self.nodes = nodes
+        self.awaitedNodes = awaitedNodes
+        self.silent = silent
+        self.moves = moves
+        self.summary = summary
+        self.notes = notes
+        self.mapEpoch = mapEpoch
+        self.servingReplicas = servingReplicas
+        self.copyingReplicas = copyingReplicas
+        self.copiedBytes = copiedBytes
+        self.removal = removal
+    }
+
+    package init(_ message: Kv__GetPlanResponse) {
+        self.isPlanned = message.planned != 0
+        self.nodes = UnsafeBufferPointer(start: message.nodes, count: message.n_nodes).map { String(cString: $0!) }
+        self.awaitedNodes = Int(clamping: message.awaited_nodes)
+        self.silent = UnsafeBufferPointer(start: message.silent, count: message.n_silent).map { String(cString: $0!) }
+        self.moves = UnsafeBufferPointer(start: message.moves, count: message.n_moves).map { ReplicaMove($0!.pointee) }
+        self.summary = String(cString: message.summary!)
+        self.notes = UnsafeBufferPointer(start: message.notes, count: message.n_notes).map { String(cString: $0!) }
+        self.mapEpoch = message.map_epoch
+        self.servingReplicas = Int(clamping: message.serving_replicas)
+        self.copyingReplicas = Int(clamping: message.copying_replicas)
+        self.copiedBytes = message.copied_bytes
+        self.removal = message.removal == nil ? nil : RemovalReport(message.removal!.pointee)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 86
+        count += 7 * self.nodes.count
+        for element in self.nodes { count += element.utf8.count }
+        count += 7 * self.silent.count
+        for element in self.silent { count += element.utf8.count }
+        count += 7 * self.moves.count
+        for element in self.moves { count += element.maxEncodedBytes }
+        count += self.summary.utf8.count
+        count += 7 * self.notes.count
+        for element in self.notes { count += element.utf8.count }
+        count += self.removal?.maxEncodedBytes ?? 0
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetPlanResponse {
+        var message = Kv__GetPlanResponse()
+        kv__get_plan_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetPlanResponse {
+        var message = Self.blank
+        message.planned = self.isPlanned ? 1 : 0
+        message.n_nodes = self.nodes.count
+        message.nodes = arena.list(self.nodes) { element, arena in arena.text(element) }
+        message.awaited_nodes = UInt32(clamping: self.awaitedNodes)
+        message.n_silent = self.silent.count
+        message.silent = arena.list(self.silent) { element, arena in arena.text(element) }
+        message.n_moves = self.moves.count
+        message.moves = arena.list(self.moves) { element, arena in element.stored(in: &arena) }
+        message.summary = arena.text(self.summary)
+        message.n_notes = self.notes.count
+        message.notes = arena.list(self.notes) { element, arena in arena.text(element) }
+        message.map_epoch = self.mapEpoch
+        message.serving_replicas = UInt32(clamping: self.servingReplicas)
+        message.copying_replicas = UInt32(clamping: self.copyingReplicas)
+        message.copied_bytes = self.copiedBytes
+        message.removal = self.removal?.stored(in: &arena)
+        return message
+    }
+}
+
+package struct ReplicaMove: GeneratedMessage, Hashable {
+    package var shard: Int
+    /// Empty = the shard gains a replica.
+    package var source: String
+    /// Empty = the shard loses a replica.
+    package var target: String
+
+    package init(
+        shard: Int = 0,
+        source: String = "",
+        target: String = ""
+    ) {
+        self.shard = shard
+        self.source = source
+        self.target = target
+    }
+
+    package init(_ message: Kv__ReplicaMove) {
+        self.shard = Int(clamping: message.shard)
+        self.source = String(cString: message.source!)
+        self.target = String(cString: message.target!)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 26
+        count += self.source.utf8.count
+        count += self.target.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__ReplicaMove {
+        var message = Kv__ReplicaMove()
+        kv__replica_move__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ReplicaMove {
+        var message = Self.blank
+        message.shard = Int32(clamping: self.shard)
+        message.source = arena.text(self.source)
+        message.target = arena.text(self.target)
+        return message
+    }
+}
+
+/// How far the planner is in emptying some nodes. They can be stopped once the map lacks them and last_copies is empty.
+package struct RemovalReport: GeneratedMessage, Hashable {
+    /// The policy has all of them as removed.
+    package var isInForce: Bool
+    /// Why ChangePolicy would refuse to remove them; empty = it would not.
+    package var refusal: String
+    package var replicasLeft: Int
+    /// Why the removal cannot finish without an operator, each with its remedy.
+    package var obstacles: [String]
+    /// The shards that have no member left, and of which those nodes may have the last copy.
+    package var lastCopies: [Int]
+
+    package init(
+        isInForce: Bool = false,
+        refusal: String = "",
+        replicasLeft: Int = 0,
+        obstacles: [String] = [],
+        lastCopies: [Int] = []
+    ) {
+        self.isInForce = isInForce
+        self.refusal = refusal
+        self.replicasLeft = replicasLeft
+        self.obstacles = obstacles
+        self.lastCopies = lastCopies
+    }
+
+    package init(_ message: Kv__RemovalReport) {
+        self.isInForce = message.in_force != 0
+        self.refusal = String(cString: message.refusal!)
+        self.replicasLeft = Int(clamping: message.replicas_left)
+        self.obstacles = UnsafeBufferPointer(start: message.obstacles, count: message.n_obstacles).map { String(cString: $0!) }
+        self.lastCopies = UnsafeBufferPointer(start: message.last_copies, count: message.n_last_copies).map { Int(clamping: $0) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 31
+        count += self.refusal.utf8.count
+        count += 7 * self.obstacles.count
+        for element in self.obstacles { count += element.utf8.count }
+        count += 12 * self.lastCopies.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__RemovalReport {
+        var message = Kv__RemovalReport()
+        kv__removal_report__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__RemovalReport {
+        var message = Self.blank
+        message.in_force = self.isInForce ? 1 : 0
+        message.refusal = arena.text(self.refusal)
+        message.replicas_left = UInt32(clamping: self.replicasLeft)
+        message.n_obstacles = self.obstacles.count
+        message.obstacles = arena.list(self.obstacles) { element, arena in arena.text(element) }
+        message.n_last_copies = self.lastCopies.count
+        message.last_copies = arena.list(self.lastCopies) { element, arena in Int32(clamping: element) }
+        return message
+    }
+}
+
 /// An operator's word that a node will not come back with what it had of a shard, or that a reported loss is known.
 package struct RecoverRequest: GeneratedMessage, Hashable {
     package var shard: Int

@@ -40,6 +40,12 @@ extension Method {
     @inlinable public static var changeSettings: Method { Method(rawValue: 0x0011) }
     /// `kv.Admin.GetTop`.
     @inlinable public static var getTop: Method { Method(rawValue: 0x0012) }
+    /// `kv.Admin.GetPolicy`.
+    @inlinable public static var getPolicy: Method { Method(rawValue: 0x0013) }
+    /// `kv.Admin.ChangePolicy`.
+    @inlinable public static var changePolicy: Method { Method(rawValue: 0x0014) }
+    /// `kv.Admin.GetPlan`.
+    @inlinable public static var getPlan: Method { Method(rawValue: 0x0015) }
     /// `kv.Peer.Introduce`.
     @inlinable public static var introduce: Method { Method(rawValue: 0x0100) }
     /// `kv.Peer.Heartbeat`.
@@ -76,6 +82,9 @@ extension Method {
         (.watch, "kv.Kv.Watch"),
         (.changeSettings, "kv.Admin.ChangeSettings"),
         (.getTop, "kv.Admin.GetTop"),
+        (.getPolicy, "kv.Admin.GetPolicy"),
+        (.changePolicy, "kv.Admin.ChangePolicy"),
+        (.getPlan, "kv.Admin.GetPlan"),
         (.introduce, "kv.Peer.Introduce"),
         (.heartbeat, "kv.Peer.Heartbeat"),
         (.store, "kv.Peer.Store"),
@@ -174,6 +183,21 @@ extension ChangeSettingsRequest: RequestMessage {
 extension GetTopRequest: RequestMessage {
     package typealias Response = GetTopResponse
     package static var method: Method { .getTop }
+}
+
+extension GetPolicyRequest: RequestMessage {
+    package typealias Response = PolicyReport
+    package static var method: Method { .getPolicy }
+}
+
+extension ChangePolicyRequest: RequestMessage {
+    package typealias Response = PolicyReport
+    package static var method: Method { .changePolicy }
+}
+
+extension GetPlanRequest: RequestMessage {
+    package typealias Response = GetPlanResponse
+    package static var method: Method { .getPlan }
 }
 
 extension IntroduceRequest: RequestMessage {

@@ -9,7 +9,7 @@ struct NodeCommand: ParsableCommand {
         commandName: "node",
         abstract: "Ask whether a node may stop, remove it from a planned cluster, or take that back.",
         discussion: """
-            A new node needs no command: it joins when it starts.
+            A new node needs no command: it joins when it starts. remove and add need the permission administer.
 
             EXAMPLES
               shardkv node may-stop n4
@@ -38,9 +38,14 @@ struct NodeCommand: ParsableCommand {
         @Option(parsing: .unconditional, help: "Wait for a yes, and give up after so long without progress.")
         var wait: Duration = .zero
 
-        @Flag(help: "Print JSON.") var json = false
-
+        @OptionGroup var json: JSONOption
         @OptionGroup var options: ClientOptions
+
+        private struct Document: Encodable {
+            let node: String
+            let mayStop: Bool
+            let objections: [String]
+        }
 
         func run() async throws {
             let verdict = try await options.withClient { client throws(CommandFailure) in
@@ -61,7 +66,8 @@ struct NodeCommand: ParsableCommand {
                     try? await Task.sleep(for: .milliseconds(500))
                 }
             }
-            try StandardStream.output.write(json ? "\(verdict.json)\n" : verdict.text)
+            let document = Document(node: name, mayStop: verdict.mayStop, objections: verdict.objections)
+            try json.print(document, or: verdict.text)
             if !verdict.mayStop { throw CommandFailure("", exitCode: 1) }
         }
     }
@@ -85,68 +91,54 @@ struct NodeCommand: ParsableCommand {
         @Option(parsing: .unconditional, help: "Give up waiting after so long without progress; 0 = do not wait.")
         var wait: Duration = .seconds(600)
 
+        @OptionGroup var json: JSONOption
         @OptionGroup var options: PolicyOptions
 
         /// An obstacle that lasts so long is no passing one, such as the restart of another node.
         private static let obstacleTime = Duration.seconds(5)
 
+        private struct Document: Encodable {
+            let nodes: [String]
+            let mayStop: Bool
+        }
+
         func run() async throws {
-            let cluster = try await options.open()
-            let (removal, _) = try await look(at: cluster, policy: nextPolicy)
+            let (_, removal) = try await look()
+            guard removal.refusal.isEmpty else { throw CommandFailure(removal.refusal) }
             guard removal.obstacles.isEmpty else {
                 throw CommandFailure("nothing was changed, since \(removal.obstacles.joined(separator: "; "))")
             }
-            try await cluster.changePolicy(nextPolicy)
-            guard wait > .zero else { return try StandardStream.output.write("the planner empties \(names.listed)\n") }
-            try await waitUntilGone(cluster)
-            try StandardStream.output.write("removed: \(names.listed) can be stopped\n")
-        }
-
-        private func nextPolicy(_ record: ClusterRecord) throws(CommandFailure) -> ClusterPolicy {
-            var policy = try record.plannedPolicy(or: "run shardkv shardmap remove")
-            let known = Set(record.registrations.keys).union(record.map?.nodeNames ?? []).union(policy.removed)
-            if let unknown = names.first(where: { !known.contains($0) }) {
-                let nodes = record.map?.nodeNames ?? record.registrations.keys.sorted()
-                throw CommandFailure("there is no node \(unknown); there are \(nodes.joined(separator: ", "))")
+            try await options.change(ChangePolicyRequest(remove: names))
+            guard wait > .zero else {
+                return try json.print(
+                    Document(nodes: names, mayStop: false),
+                    or: "the planner empties \(names.listed)\n"
+                )
             }
-            policy.removed.formUnion(names)
-            try record.requireNodes(for: policy)
-            return policy
+            try await waitUntilGone()
+            try json.print(Document(nodes: names, mayStop: true), or: "removed: \(names.listed) can be stopped\n")
         }
 
-        private func policyInForce(_ record: ClusterRecord) throws(CommandFailure) -> ClusterPolicy {
-            guard let policy = record.policy, policy.isPlanned, policy.removed.isSuperset(of: names) else {
-                throw CommandFailure("another command has taken the removal back")
-            }
-            return policy
-        }
-
-        /// Looks again while there are obstacles or shards without a member, for a short time.
-        /// - Returns: no status if the cluster has no map.
-        private func look(at cluster: OperatedCluster, policy: (ClusterRecord) throws(CommandFailure) -> ClusterPolicy)
-            async throws(CommandFailure) -> (Removal, ClusterStatus?)
-        {
+        /// Looks again for a short time while there are obstacles, shards without a member, or no answers.
+        private func look() async throws(CommandFailure) -> (GetPlanResponse, RemovalReport) {
             let deadline = ContinuousClock.now + Self.obstacleTime
             while true {
-                let record = try await cluster.read()
-                let policy = try policy(record)
-                guard let map = record.map else { return (Removal(), nil) }
-                let status = try await options.status(map)
-                let removal: Removal
-                do throws(ShardMapError) {
-                    removal = try Removal(of: names, record.planner(policy, map, status, silentNodes: .silent))
-                } catch { throw CommandFailure(error.summary) }
-                let isClear = removal.obstacles.isEmpty && removal.lastCopies.isEmpty
-                if isClear || ContinuousClock.now >= deadline { return (removal, status) }
+                let isLast = ContinuousClock.now >= deadline
+                do throws(CommandFailure) {
+                    let plan = try await options.plan(without: names)
+                    guard let removal = plan.removal else { throw CommandFailure("the node's plan lacks the removal") }
+                    let isClear = removal.obstacles.isEmpty && removal.lastCopies.isEmpty
+                    if isClear || isLast || !removal.refusal.isEmpty { return (plan, removal) }
+                } catch { if isLast || !error.isTransient { throw error } }
                 try? await Task.sleep(for: .seconds(1))
             }
         }
 
-        private func waitUntilGone(_ cluster: OperatedCluster) async throws(CommandFailure) {
-            var patience = Patience(wait)
-            var told: [String] = []
-            while case (let removal, let status?) = try await look(at: cluster, policy: policyInForce) {
-                let silent = names.filter { name in !status.statuses.contains { $0.node == name } }
+        private func waitUntilGone() async throws(CommandFailure) {
+            var (patience, stall, told) = (Patience(wait), Patience(Self.obstacleTime), [String]())
+            while case (let plan, let removal) = try await look(), plan.awaitedNodes == 0 {
+                guard removal.isInForce else { throw CommandFailure("another command has taken the removal back") }
+                let silent = names.filter { plan.silent.contains($0) || !plan.nodes.contains($0) }
                 guard removal.lastCopies.isEmpty || silent.isEmpty else {
                     throw CommandFailure(
                         "the removal is in force, but \(silent.listed) may have the last copy of "
@@ -157,19 +149,19 @@ struct NodeCommand: ParsableCommand {
                 guard removal.obstacles.isEmpty else {
                     throw CommandFailure("the removal is in force, but \(removal.obstacles.joined(separator: "; "))")
                 }
-                if removal.lastCopies.isEmpty, names.allSatisfy({ status.map.nodes[$0] == nil }) { return }
-                // The planner's notes are a round old, so they may advise this very command.
-                let command = "shardkv node remove \(names.joined(separator: " "))"
-                let notes = status.plannerNotes.filter { !$0.hasSuffix(command) }
-                let left = removal.replicaCount
+                if removal.lastCopies.isEmpty, !names.contains(where: plan.nodes.contains) { return }
+                let progress = CopyProgress(epoch: plan.mapEpoch, served: plan.servingReplicas, bytes: plan.copiedBytes)
+                let (left, isOver) = (removal.replicasLeft, patience.isOver(progress: progress))
+                // While replicas move, the notes are about passing states, such as a node that has just restarted.
+                let notes = stall.isOver(progress: progress) || isOver ? plan.notes : []
                 let lines = ["\(left) replica\(left == 1 ? " is" : "s are") left on \(names.listed)"] + notes
-                for line in lines where !told.contains(line) { StandardStream.note(line) }
-                told = lines
-                if patience.isOver(progress: status.copyProgress) {
+                if isOver {
                     throw CommandFailure(
                         "no progress for --wait; the removal goes on: \(lines.joined(separator: "; "))"
                     )
                 }
+                for line in lines where !told.contains(line) { StandardStream.note(line) }
+                told = lines
                 try? await Task.sleep(for: .seconds(1))
             }
         }
@@ -185,20 +177,12 @@ struct NodeCommand: ParsableCommand {
         )
 
         @Argument(help: ArgumentHelp("The nodes that come back.", valueName: "node")) var names: [String]
+        @OptionGroup var json: JSONOption
         @OptionGroup var options: PolicyOptions
 
         func run() async throws {
-            try await options.open().changePolicy { record throws(CommandFailure) in
-                var policy = try record.plannedPolicy(or: "run shardkv shardmap add")
-                policy.removed.subtract(names)
-                return policy
-            }
-            try StandardStream.output.write("once it runs, a node gets its share: \(names.listed)\n")
+            let policy = try await options.change(ChangePolicyRequest(add: names))
+            try json.print(PolicyDocument(policy), or: "once it runs, a node gets its share: \(names.listed)\n")
         }
     }
-}
-
-extension ClusterStatus {
-    /// Why the cluster's planner does not do more.
-    var plannerNotes: [String] { problems.filter { $0.kind == .plannerWaits }.map(\.text) }
 }

@@ -1,10 +1,6 @@
 import ArgumentParser
-import KVCore
-import KVEventLoop
-import KVNode
 import KVSharding
 import KVWire
-import ShardKVServer
 
 struct PlanCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -13,7 +9,7 @@ struct PlanCommand: AsyncParsableCommand {
         discussion: """
             It plans as if no pause were in force, and as if the nodes that do not answer stayed away. The notes are \
             those of the cluster's own planner. In a cluster that follows a map file, it shows what shardkv policy \
-            --mode planned would move.
+            --mode planned would move. It needs the permission administer.
 
             EXAMPLES
               shardkv plan
@@ -28,62 +24,49 @@ struct PlanCommand: AsyncParsableCommand {
     @Flag(help: "Print a line for each replica that moves.")
     var shards = false
 
+    @OptionGroup var json: JSONOption
     @OptionGroup var options: PolicyOptions
 
-    func run() async throws {
-        let record = try await options.open().read()
-        var policy = try (record.isPlanned ? nil : record.policyKeepingMap) ?? record.plannedPolicy(or: "")
-        guard let map = record.map else {
-            let names = record.registrations.keys.sorted(by: NaturalOrder.precedes)
-            return try StandardStream.output.write(
-                "the first shard map waits until \(policy.nodeCount) nodes run and reach each other; "
-                    + "registered: \(names.isEmpty ? "none" : names.joined(separator: ", "))\n"
-            )
+    private struct Document: Encodable {
+        struct Move: Encodable {
+            let shard: Int
+            let from, to: String?
         }
-        if let unknown = without.first(where: { map.nodes[$0] == nil }) {
-            throw CommandFailure("there is no node \(unknown); there are \(map.nodeNames.joined(separator: ", "))")
-        }
-        policy.removed.formUnion(without)
-        let status = try await options.status(map)
-        let answers = status.statuses
-        if answers.isEmpty { throw CommandFailure("no node answers: \(status.faults.joined(separator: "; "))") }
-        var planner = record.planner(policy, map, status, silentNodes: .overdue)
-        planner.isPaused = false
-        var plan = try planner.plan()
-        (plan.moves, plan.laterMoves) = ((plan.moves + plan.laterMoves).sorted { $0.shard < $1.shard }, [])
 
-        var lines = record.isPlanned ? [] : ["the cluster follows a map file; if it were planned:"]
-        let silent = status.nodes.filter { $0.status == nil }.map(\.name)
-        if !silent.isEmpty { lines.append("if there is no answer from \(silent.listed) for good:") }
-        lines.append(plan.moves.isEmpty ? "no replica is to move" : Plan.summary(of: plan.moves))
-        if shards { lines += plan.moves.map { "shard \($0.shard): \($0.from ?? "(new)") → \($0.to ?? "(none)")" } }
-        let copying = answers.flatMap(\.shards).count { $0.state == .joining }
-        if copying > 0 { lines.append("\(copying) replica\(copying == 1 ? " is" : "s are") being copied") }
-        let own = Problem.of(plan, policy).map(\.text)
-        lines += (status.plannerNotes.filter { !own.contains($0) } + own).map { "note: \($0)" }
-        try StandardStream.output.write(lines.map { $0 + "\n" }.joined())
+        let planned: Bool
+        let nodes, silent, notes: [String]
+        let awaitedNodes, copyingReplicas: Int
+        let moves: [Move]
+
+        init(_ plan: GetPlanResponse) {
+            (planned, nodes, silent, notes) = (plan.isPlanned, plan.nodes, plan.silent, plan.notes)
+            (awaitedNodes, copyingReplicas) = (plan.awaitedNodes, plan.copyingReplicas)
+            moves = plan.moves.map {
+                Move(
+                    shard: $0.shard,
+                    from: $0.source.isEmpty ? nil : $0.source,
+                    to: $0.target.isEmpty ? nil : $0.target
+                )
+            }
+        }
     }
-}
 
-extension ClusterRecord {
-    /// A planner that knows the nodes from one look at their status.
-    func planner(_ policy: ClusterPolicy, _ map: ShardMap, _ status: ClusterStatus, silentNodes: Planner.Condition)
-        -> Planner
-    {
-        var conditions = map.nodes.mapValues { _ in silentNodes }
-        for answer in status.statuses {
-            let diskFails = answer.problems.contains { Problem($0).kind == .diskFails }
-            conditions[answer.node] = answer.isDraining ? .draining : diskFails ? .diskFailed : .steady
+    func run() async throws {
+        let plan = try await options.plan(without: without)
+        let document = Document(plan)
+        guard plan.awaitedNodes == 0 else {
+            let wait = "the first shard map waits until \(plan.awaitedNodes) nodes run and reach each other"
+            let registered = plan.nodes.isEmpty ? "none" : plan.nodes.joined(separator: ", ")
+            return try json.print(document, or: "\(wait); registered: \(registered)\n")
         }
-        var planner = Planner(
-            policy: policy,
-            map: map,
-            views: map.shards.map { views[$0] },
-            registrations: registrations,
-            conditions: conditions,
-            wallMilliseconds: SteadyClock.wall.milliseconds
-        )
-        planner.memory = Dictionary(status.statuses.map { ($0.node, Planner.Memory($0)) }) { $1 }
-        return planner
+        if plan.silent == plan.nodes { throw CommandFailure("no node answers: see shardkv status") }
+        var lines = plan.isPlanned ? [] : ["the cluster follows a map file; if it were planned:"]
+        if !plan.silent.isEmpty { lines.append("if there is no answer from \(plan.silent.listed) for good:") }
+        lines.append(plan.summary)
+        if shards { lines += document.moves.map { "shard \($0.shard): \($0.from ?? "(new)") → \($0.to ?? "(none)")" } }
+        let copying = plan.copyingReplicas
+        if copying > 0 { lines.append("\(copying) replica\(copying == 1 ? " is" : "s are") being copied") }
+        lines += plan.notes.map { "note: \($0)" }
+        try json.print(document, or: lines.map { $0 + "\n" }.joined())
     }
 }

@@ -1,8 +1,8 @@
 import ArgumentParser
 import KVCore
-import KVEventLoop
 import KVRegistry
 import KVSharding
+import KVWire
 import ShardKVServer
 
 /// The parts of the policy that `init` and `policy` both set.
@@ -19,25 +19,16 @@ struct PolicyValues: ParsableArguments {
     @Option(parsing: .unconditional, help: "How long a node is silent before it is replaced. A new cluster has 5m.")
     var replaceAfter: Duration?
 
-    var isEmpty: Bool { replicas == nil && minMembers == nil && replaceAfter == nil }
-
-    func validate() throws {
-        if let replicas, !(1...255).contains(replicas) { throw ValidationError("--replicas must be 1…255") }
-        if let minMembers, !(0...255).contains(minMembers) { throw ValidationError("--min-members must be 0…255") }
-        if let replaceAfter, replaceAfter < .seconds(1) { throw ValidationError("--replace-after must be at least 1s") }
+    var change: ChangePolicyRequest {
+        ChangePolicyRequest(
+            replicas: replicas,
+            minMembers: minMembers,
+            replaceAfterMilliseconds: replaceAfter.map { max($0, .zero).saturatedNanoseconds / 1_000_000 }
+        )
     }
 
-    func apply(to policy: inout ClusterPolicy, in record: ClusterRecord) throws(CommandFailure) {
-        if let replaceAfter { policy.replaceAfterMilliseconds = replaceAfter.saturatedNanoseconds / 1_000_000 }
-        if let replicas {
-            policy.replicas = replicas
-            try record.requireNodes(for: policy)
-        }
-        guard let minMembers else { return }
-        guard minMembers <= policy.replicas else {
-            throw CommandFailure("--min-members is \(minMembers), and a shard has only \(policy.replicas) replicas")
-        }
-        policy.minMembers = minMembers == 0 ? nil : minMembers
+    func validate() throws {
+        if let fault = change.fault { throw ValidationError(fault) }
     }
 }
 
@@ -77,31 +68,36 @@ struct InitCommand: AsyncParsableCommand {
         }
     }
 
-    func run() async throws {
+    func run() async throws { try StandardStream.output.write(await bootstrap()) }
+
+    /// - Returns: what has happened, and the policy.
+    func bootstrap() async throws(CommandFailure) -> String {
         let cluster = try OperatedCluster(registry)
         // Before the policy, which lets the waiting servers start.
         try await prepareSettings(of: cluster)
         var headline = ""
-        let policy = try await cluster.changePolicy { record throws(CommandFailure) in
+        let policy = try await cluster.changePolicy { record throws(RPCError) in
             if let policy = record.policy, record.map != nil {
                 headline = "the cluster exists, and nothing was changed; shardkv policy changes it"
                 return policy
             }
             let count = record.identity?.shardCount ?? shards ?? ClusterPolicy.defaultShardCount
             if let shards, shards != count {
-                throw CommandFailure("the cluster has \(count) shards, which never changes: leave out --shards")
+                throw RPCError(
+                    .invalidArgument,
+                    "the cluster has \(count) shards, which never changes: leave out --shards"
+                )
             }
             let replicas = min(nodes, ClusterPolicy.defaultReplicas)
-            var policy =
+            let policy =
                 record.policyKeepingMap ?? ClusterPolicy(nodeCount: nodes, shardCount: count, replicas: replicas)
-            try values.apply(to: &policy, in: record)
             headline =
                 record.map == nil
                 ? "the cluster begins when \(nodes) node\(nodes == 1 ? " runs" : "s run")"
                 : "the cluster is planned now"
-            return policy
+            return try record.applying(values.change, to: policy)
         }
-        try StandardStream.output.write("\(headline)\n\(policy.text)")
+        return "\(headline)\n\(PolicyReport(policy).text)"
     }
 
     private func prepareSettings(of cluster: OperatedCluster) async throws(CommandFailure) {
@@ -121,7 +117,8 @@ struct PolicyCommand: AsyncParsableCommand {
         commandName: "policy",
         abstract: "Show or change what the planner aims at, pause it, or change the cluster's mode.",
         discussion: """
-            It needs access to the registry, and asks any node where that is.
+            It needs the permission administer. With --registry it asks no node, so it also works while the cluster is \
+            stopped.
 
             EXAMPLES
               shardkv policy
@@ -147,59 +144,62 @@ struct PolicyCommand: AsyncParsableCommand {
     @Flag(help: "End a pause.")
     var resume = false
 
+    @OptionGroup var json: JSONOption
     @OptionGroup var options: PolicyOptions
 
-    private var setsValues: Bool { !values.isEmpty || pause != nil || resume }
+    private var change: ChangePolicyRequest {
+        var change = values.change
+        if let mode { change.mode = mode == .file ? .file : .planned }
+        change.pauseMilliseconds = resume ? 0 : pause.map { $0.saturatedNanoseconds / 1_000_000 }
+        return change
+    }
 
     func validate() throws {
         if let pause, pause <= .zero { throw ValidationError("--pause must be above 0") }
         if pause != nil, resume { throw ValidationError("Give either --pause or --resume") }
-        if mode == .file, setsValues { throw ValidationError("--mode file has no policy: edit the map instead") }
+        if let fault = change.fault { throw ValidationError(fault) }
     }
 
     func run() async throws {
-        let cluster = try await options.open()
-        guard mode != nil || setsValues else {
-            let record = try await cluster.read()
-            if record.map != nil, !record.isPlanned { return try StandardStream.output.write(ClusterPolicy.fileText) }
-            return try StandardStream.output.write(try record.plannedPolicy(or: "").text)
-        }
-        let policy = try await cluster.changePolicy { record throws(CommandFailure) in
-            let kept = record.isPlanned || mode == nil ? nil : record.policyKeepingMap
-            var policy = if let kept { kept } else { try record.plannedPolicy(or: "add --mode planned") }
-            policy.isPlanned = mode != .file
-            try values.apply(to: &policy, in: record)
-            if resume { policy.pausedUntilMilliseconds = 0 }
-            if let pause {
-                policy.pausedUntilMilliseconds = SteadyClock.wall.milliseconds + pause.saturatedNanoseconds / 1_000_000
-            }
-            return policy
-        }
-        try StandardStream.output.write(policy.text)
-        guard mode == .file, let map = try await cluster.read().map else { return }
+        let policy = try await options.change(change)
+        try json.print(PolicyDocument(policy), or: policy.text)
+        guard !policy.shardMap.isEmpty else { return }
         let path = options.client.shardMapPath
         if path.isEmpty { return StandardStream.note("shardkv shardmap get prints the map in force") }
-        try FollowedFile.replace(path, with: map.json(), mode: 0o644)
+        try FollowedFile.replace(path, with: policy.shardMap, mode: 0o644)
         StandardStream.note("\(path) has the map in force")
     }
 }
 
-extension ClusterPolicy {
-    fileprivate static let fileText = "mode  file\n"
+/// The policy for `--json`. A cluster that follows a map file has only a mode.
+struct PolicyDocument: Encodable {
+    private let mode: String
+    private var shards: Int?
+    private var replicas: Int?
+    private var minMembers: Int?
+    private var replaceAfterMs: UInt64?
+    private var pausedMs: UInt64?
+    private var removed: [String]?
 
+    init(_ policy: PolicyReport) {
+        mode = policy.isPlanned ? "planned" : "file"
+        guard policy.isPlanned else { return }
+        (shards, replicas, minMembers, removed) = (policy.shards, policy.replicas, policy.minMembers, policy.removed)
+        (replaceAfterMs, pausedMs) = (policy.replaceAfterMilliseconds, policy.pausedMilliseconds)
+    }
+}
+
+extension PolicyReport {
     /// A line for each value.
     fileprivate var text: String {
-        guard isPlanned else { return Self.fileText }
+        guard isPlanned else { return "mode  file\n" }
         var table = TextTable(header: ["mode", "planned"])
-        table.append(["shards", "\(shardCount)"])
+        table.append(["shards", "\(shards)"])
         table.append(["replicas", "\(replicas)"])
-        table.append(["min-members", "\(min(replicas, minMembers ?? (replicas >= 3 ? 2 : 1)))"])
+        table.append(["min-members", "\(minMembers)"])
         table.append(["replace-after", Duration.milliseconds(replaceAfterMilliseconds).shortDescription])
-        let left = WallTime(milliseconds: pausedUntilMilliseconds).milliseconds(since: SteadyClock.wall)
-        if left > 0 { table.append(["paused", "for \((left + 999) / 1000)s"]) }
-        if !removed.isEmpty {
-            table.append(["removed", removed.sorted(by: NaturalOrder.precedes).joined(separator: " ")])
-        }
+        if pausedMilliseconds > 0 { table.append(["paused", "for \((pausedMilliseconds + 999) / 1000)s"]) }
+        if !removed.isEmpty { table.append(["removed", removed.joined(separator: " ")]) }
         return table.text
     }
 }

@@ -1,6 +1,7 @@
 import KVDiskLog
 import KVRegistry
 import KVSharding
+import KVWire
 import ShardKVServer
 
 /// `shardkv server` without a shard map and a registry: a planned cluster of one node.

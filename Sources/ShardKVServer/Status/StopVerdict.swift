@@ -24,13 +24,6 @@ package struct StopVerdict: Sendable {
         mayStop ? "\(node) may stop\n" : "\(node) must not stop now: \(objections.joined(separator: "; "))\n"
     }
 
-    package var json: JSON {
-        .object([
-            ("node", .string(node)), ("may_stop", .boolean(mayStop)),
-            ("objections", .array(objections.map(JSON.string))),
-        ])
-    }
-
     private static func objectionsOfShards(to node: String, _ cluster: ClusterStatus) -> [String] {
         let (map, views, reliable) = (cluster.map, cluster.newestViews, cluster.reliableMembers)
         var (short, last, missing) = ([Int](), [Int](), Set<String>())

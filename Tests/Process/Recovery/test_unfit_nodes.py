@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import signal
 import threading
 import time
@@ -65,6 +66,17 @@ def test_a_removal_refuses_what_cannot_finish_and_a_removed_node_shows() -> None
             lambda: any("n4 runs, but was removed" in each["summary"] for each in cluster.problems()),
             pause=0.5,
         )
+
+
+@pytest.mark.parametrize("is_clean", [False, True])
+def test_the_plan_brakes_only_for_nodes_that_did_not_stop_cleanly(is_clean: bool) -> None:
+    with planned(6) as cluster:
+        cluster.run("policy", "--pause", "10m")
+        for name in ("n5", "n6"):
+            cluster.stop(name) if is_clean else cluster.kill(name)
+        plan = json.loads(cluster.run("plan", "--json"))
+        assert plan["silent"] == ["n5", "n6"]
+        assert any("2 of 6 nodes are silent" in note for note in plan["notes"]) != is_clean, plan
 
 
 def test_a_node_that_can_get_no_shards_is_not_ready() -> None:

@@ -69,7 +69,7 @@ struct AccessTests {
     private static let allowed: [(Permissions, Set<Method>)] = [
         (.read, [.get, .getShardContents, .scan, .watch]),
         (.write, [.set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock]),
-        (.administer, [.recover, .changeSettings, .getTop]),
+        (.administer, [.recover, .changeSettings, .getTop, .getPolicy, .changePolicy, .getPlan]),
     ]
     private static let forKnownCallers: Set<Method> = [.getStatus, .getShardMap, .getView]
     private static let forEverybody: Set<Method> = [.authenticate, .introduce]

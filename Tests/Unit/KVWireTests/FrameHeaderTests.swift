@@ -103,6 +103,8 @@ struct MethodTests {
             (.increment, "kv.Kv.Increment"), (.touch, "kv.Kv.Touch"), (.transact, "kv.Kv.Transact"),
             (.lock, "kv.Kv.Lock"), (.scan, "kv.Kv.Scan"), (.watch, "kv.Kv.Watch"),
             (.changeSettings, "kv.Admin.ChangeSettings"), (.getTop, "kv.Admin.GetTop"),
+            (.getPolicy, "kv.Admin.GetPolicy"), (.changePolicy, "kv.Admin.ChangePolicy"),
+            (.getPlan, "kv.Admin.GetPlan"),
             (.introduce, "kv.Peer.Introduce"), (.heartbeat, "kv.Peer.Heartbeat"), (.store, "kv.Peer.Store"),
             (.gather, "kv.Peer.Gather"), (.passOn, "kv.Peer.PassOn"),
             (.getPositions, "kv.Peer.GetPositions"),
@@ -110,7 +112,7 @@ struct MethodTests {
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))
-        let numbers = Array(0...18) + Array(0x100...0x106) as [UInt16]
+        let numbers = Array(0...21) + Array(0x100...0x106) as [UInt16]
         #expect(Method.all.map(\.method.rawValue) == numbers)
     }
 }

@@ -22,6 +22,11 @@ enum VectorMessages {
                 ttlMillisecondsRemaining: fields.number("ttl_ms_remaining"),
                 version: fields.version
             )
+        case "GetPolicyRequest": GetPolicyRequest()
+        case "ChangePolicyRequest": ChangePolicyRequest(pauseMilliseconds: fields.number("pause_ms") as UInt64)
+        case "Policy": PolicyReport(isPlanned: fields.flag("planned"), replicas: fields.number("replicas"))
+        case "GetPlanRequest": GetPlanRequest(node: fields.text("node"))
+        case "GetPlanResponse": GetPlanResponse(awaitedNodes: fields.number("awaited_nodes"))
         case "GetTopRequest": GetTopRequest(node: fields.text("node"))
         case "GetTopResponse": GetTopResponse(recordBytes: fields.number("record_bytes"))
         case "SetRequest": set(fields)

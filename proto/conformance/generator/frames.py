@@ -126,6 +126,12 @@ def write_frames():
     settings = {"durability": "LOGGED", "max_key_bytes": 1024, "max_value_bytes": 1 << 20}
     yield request("change settings", method, settings)
     yield response("change settings", method, {**settings, "revision": "7"})
+    yield request("get policy", "kv.Admin.GetPolicy", {})
+    yield response("get policy", "kv.Admin.GetPolicy", {"planned": True, "replicas": 3})
+    yield request("change policy: end a pause", "kv.Admin.ChangePolicy", {"pause_ms": "0"})
+    yield response("change policy", "kv.Admin.ChangePolicy", {"planned": True, "replicas": 3})
+    yield request("get plan", "kv.Admin.GetPlan", {"node": "n2"})
+    yield response("get plan: no shard map yet", "kv.Admin.GetPlan", {"awaited_nodes": 3})
     method = "kv.Admin.RaiseVersions"
     yield request("raise versions", method, {"shard": 3, "above": VERSION})
     yield response("raise versions", method, {})

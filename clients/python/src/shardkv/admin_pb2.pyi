@@ -8,16 +8,37 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 ABSENT: ShardState
 ALL_LOST: RecoveryOutcome
 DESCRIPTOR: _descriptor.FileDescriptor
+FILE: PlacementMode
 INCOMPLETE_COPY: RecoveryOutcome
 JOINING: ShardState
 LEAVING: ShardState
 NOTHING_LOST: RecoveryOutcome
 NO_RECOVERY: RecoveryOutcome
 OLDER_COPY: RecoveryOutcome
+PLANNED: PlacementMode
 RECENT_WRITES_LOST: RecoveryOutcome
+SAME_MODE: PlacementMode
 SERVING: ShardState
 STILL_WAITS: RecoveryOutcome
 WAITING: ShardState
+
+class ChangePolicyRequest(_message.Message):
+    __slots__ = ["add", "min_members", "mode", "pause_ms", "remove", "replace_after_ms", "replicas"]
+    ADD_FIELD_NUMBER: _ClassVar[int]
+    MIN_MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    MODE_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
+    REMOVE_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    add: _containers.RepeatedScalarFieldContainer[str]
+    min_members: int
+    mode: PlacementMode
+    pause_ms: int
+    remove: _containers.RepeatedScalarFieldContainer[str]
+    replace_after_ms: int
+    replicas: int
+    def __init__(self, mode: _Optional[_Union[PlacementMode, str]] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., remove: _Optional[_Iterable[str]] = ..., add: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ChangeSettingsRequest(_message.Message):
     __slots__ = ["durability", "max_key_bytes", "max_value_bytes"]
@@ -60,6 +81,46 @@ class EtcdMember(_message.Message):
     is_unlisted: bool
     name: str
     def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., failure: _Optional[str] = ..., is_unlisted: bool = ...) -> None: ...
+
+class GetPlanRequest(_message.Message):
+    __slots__ = ["node", "without"]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    without: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, without: _Optional[_Iterable[str]] = ..., node: _Optional[str] = ...) -> None: ...
+
+class GetPlanResponse(_message.Message):
+    __slots__ = ["awaited_nodes", "copied_bytes", "copying_replicas", "map_epoch", "moves", "nodes", "notes", "planned", "removal", "serving_replicas", "silent", "summary"]
+    AWAITED_NODES_FIELD_NUMBER: _ClassVar[int]
+    COPIED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    COPYING_REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    MAP_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    MOVES_FIELD_NUMBER: _ClassVar[int]
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    NOTES_FIELD_NUMBER: _ClassVar[int]
+    PLANNED_FIELD_NUMBER: _ClassVar[int]
+    REMOVAL_FIELD_NUMBER: _ClassVar[int]
+    SERVING_REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    SILENT_FIELD_NUMBER: _ClassVar[int]
+    SUMMARY_FIELD_NUMBER: _ClassVar[int]
+    awaited_nodes: int
+    copied_bytes: int
+    copying_replicas: int
+    map_epoch: int
+    moves: _containers.RepeatedCompositeFieldContainer[ReplicaMove]
+    nodes: _containers.RepeatedScalarFieldContainer[str]
+    notes: _containers.RepeatedScalarFieldContainer[str]
+    planned: bool
+    removal: RemovalReport
+    serving_replicas: int
+    silent: _containers.RepeatedScalarFieldContainer[str]
+    summary: str
+    def __init__(self, planned: bool = ..., nodes: _Optional[_Iterable[str]] = ..., awaited_nodes: _Optional[int] = ..., silent: _Optional[_Iterable[str]] = ..., moves: _Optional[_Iterable[_Union[ReplicaMove, _Mapping]]] = ..., summary: _Optional[str] = ..., notes: _Optional[_Iterable[str]] = ..., map_epoch: _Optional[int] = ..., serving_replicas: _Optional[int] = ..., copying_replicas: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., removal: _Optional[_Union[RemovalReport, _Mapping]] = ...) -> None: ...
+
+class GetPolicyRequest(_message.Message):
+    __slots__ = []
+    def __init__(self) -> None: ...
 
 class GetStatusRequest(_message.Message):
     __slots__ = ["node", "with_load"]
@@ -225,6 +286,26 @@ class PeerStatus(_message.Message):
     unstable: bool
     def __init__(self, node: _Optional[str] = ..., reached: bool = ..., heard: bool = ..., lost: bool = ..., unstable: bool = ..., ended: bool = ..., down: bool = ...) -> None: ...
 
+class Policy(_message.Message):
+    __slots__ = ["min_members", "paused_ms", "planned", "removed", "replace_after_ms", "replicas", "shard_map", "shards"]
+    MIN_MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_MS_FIELD_NUMBER: _ClassVar[int]
+    PLANNED_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    SHARD_MAP_FIELD_NUMBER: _ClassVar[int]
+    min_members: int
+    paused_ms: int
+    planned: bool
+    removed: _containers.RepeatedScalarFieldContainer[str]
+    replace_after_ms: int
+    replicas: int
+    shard_map: str
+    shards: int
+    def __init__(self, planned: bool = ..., shards: _Optional[int] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., paused_ms: _Optional[int] = ..., removed: _Optional[_Iterable[str]] = ..., shard_map: _Optional[str] = ...) -> None: ...
+
 class ProblemReport(_message.Message):
     __slots__ = ["kind", "nodes", "remedy", "severity", "shards", "subject", "summary"]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -281,6 +362,30 @@ class RecoverResponse(_message.Message):
     outcome: RecoveryOutcome
     def __init__(self, message: _Optional[str] = ..., applies: bool = ..., outcome: _Optional[_Union[RecoveryOutcome, str]] = ...) -> None: ...
 
+class RemovalReport(_message.Message):
+    __slots__ = ["in_force", "last_copies", "obstacles", "refusal", "replicas_left"]
+    IN_FORCE_FIELD_NUMBER: _ClassVar[int]
+    LAST_COPIES_FIELD_NUMBER: _ClassVar[int]
+    OBSTACLES_FIELD_NUMBER: _ClassVar[int]
+    REFUSAL_FIELD_NUMBER: _ClassVar[int]
+    REPLICAS_LEFT_FIELD_NUMBER: _ClassVar[int]
+    in_force: bool
+    last_copies: _containers.RepeatedScalarFieldContainer[int]
+    obstacles: _containers.RepeatedScalarFieldContainer[str]
+    refusal: str
+    replicas_left: int
+    def __init__(self, in_force: bool = ..., refusal: _Optional[str] = ..., replicas_left: _Optional[int] = ..., obstacles: _Optional[_Iterable[str]] = ..., last_copies: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ReplicaMove(_message.Message):
+    __slots__ = ["shard", "source", "target"]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    shard: int
+    source: str
+    target: str
+    def __init__(self, shard: _Optional[int] = ..., source: _Optional[str] = ..., target: _Optional[str] = ...) -> None: ...
+
 class Settings(_message.Message):
     __slots__ = ["durability", "max_key_bytes", "max_value_bytes", "revision"]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
@@ -328,6 +433,9 @@ class ShardStatus(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., ids_refused_ms: _Optional[int] = ...) -> None: ...
 
 class ShardState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class PlacementMode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []
 
 class RecoveryOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):

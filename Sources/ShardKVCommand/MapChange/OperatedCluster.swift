@@ -1,0 +1,56 @@
+import Glibc
+import KVRegistry
+import KVSharding
+import KVWire
+import ShardKVServer
+
+/// A cluster as a command sees it through the registry.
+struct OperatedCluster {
+    let registry: any Registry
+
+    init(_ options: RegistryOptions) throws(CommandFailure) {
+        let registry: (any Registry)?
+        do throws(RegistryError) { registry = try options.open() } catch { throw CommandFailure(error.message) }
+        guard let registry else { throw CommandFailure("name the servers' --registry") }
+        self.registry = registry
+    }
+
+    /// Opens the registry that the nodes use.
+    init(namedIn status: ClusterStatus, _ options: RegistryOptions) async throws(CommandFailure) {
+        guard let node = status.nodes.lazy.compactMap({ try? $0.answer.get() }).first else {
+            throw CommandFailure(
+                "no node answers, so the registry is unknown: add --registry. \(status.faults.first ?? "")"
+            )
+        }
+        // Files of another user would lock the servers out.
+        var folder = stat()
+        guard node.registry.hasPrefix("etcd://") || stat(node.registry, &folder) == 0 && folder.st_uid == geteuid()
+        else {
+            throw CommandFailure(
+                "the registry is the directory \(node.registry): run this command on the servers' machine, as their user"
+            )
+        }
+        var options = options
+        options.location = node.registry
+        try self.init(options)
+        guard try await read().identity?.name == node.cluster else {
+            throw CommandFailure("from here \(node.registry) is not the registry of these nodes: add --registry")
+        }
+    }
+
+    func read() async throws(CommandFailure) -> ClusterRecord {
+        do throws(RegistryError) { return try await ClusterRecord(reading: registry) } catch {
+            throw CommandFailure(error.message)
+        }
+    }
+
+    /// As `StoredPolicy.replace`.
+    @discardableResult
+    func changePolicy(_ next: (ClusterRecord) throws(RPCError) -> ClusterPolicy) async throws(CommandFailure)
+        -> ClusterPolicy
+    {
+        do throws(RPCError) { return try await StoredPolicy(registry).replace(next) } catch {
+            throw CommandFailure(error.message)
+        }
+    }
+}

@@ -1,0 +1,146 @@
+import KVCore
+import KVEventLoop
+package import KVRegistry
+package import KVSharding
+package import KVWire
+
+/// Reads and writes the cluster's policy in the registry, for a server or for a command with `--registry`.
+package struct StoredPolicy: Sendable {
+    private let registry: any Registry
+
+    package init(_ registry: any Registry) { self.registry = registry }
+
+    /// - Throws: UNAVAILABLE if the registry fails.
+    package func record() async throws(RPCError) -> ClusterRecord {
+        do throws(RegistryError) { return try await ClusterRecord(reading: registry) } catch {
+            throw RPCError(.unavailable, error.message)
+        }
+    }
+
+    /// Applies a change, unless the cluster cannot meet it.
+    /// - Returns: the policy in force. An empty change only reads it.
+    package func change(_ change: ChangePolicyRequest) async throws(RPCError) -> PolicyReport {
+        if change == ChangePolicyRequest() {
+            let record = try await record()
+            if record.map != nil, !record.isPlanned { return PolicyReport() }
+            return PolicyReport(try record.plannedPolicy())
+        }
+        var report = PolicyReport(try await replace { record throws(RPCError) in try record.policy(after: change) })
+        if change.mode == .file, let map = try await record().map { report.shardMap = map.json() }
+        return report
+    }
+
+    /// Replaces the policy by compare-and-set.
+    /// - Parameter next: makes the policy from what the registry holds. It runs again if another writer was faster.
+    @discardableResult
+    package func replace(_ next: (ClusterRecord) throws(RPCError) -> ClusterPolicy) async throws(RPCError)
+        -> ClusterPolicy
+    {
+        while true {
+            let record = try await record()
+            let policy = try next(record)
+            if policy == record.policy { return policy }
+            do throws(RegistryError) {
+                if try await record.replacePolicy(by: policy, in: registry) { return policy }
+            } catch { throw RPCError(.unavailable, "the policy may or may not have changed: \(error.message)") }
+        }
+    }
+}
+
+extension ClusterRecord {
+    /// The policy with which a cluster that follows a map file would be planned; nil = there is no map.
+    package var policyKeepingMap: ClusterPolicy? {
+        guard var next = map.map(ClusterPolicy.init(keeping:)) else { return nil }
+        next.replaceAfterMilliseconds = policy?.replaceAfterMilliseconds ?? next.replaceAfterMilliseconds
+        return next
+    }
+
+    /// - Parameter instead: what to do in a cluster that follows a map file.
+    func plannedPolicy(or instead: String = "add --mode planned") throws(RPCError) -> ClusterPolicy {
+        if let policy, policy.isPlanned { return policy }
+        if map != nil { throw RPCError(.failedPrecondition, "the cluster follows a map file: \(instead)") }
+        throw RPCError(.failedPrecondition, "the registry has no cluster: check --registry, or run shardkv init")
+    }
+
+    func policy(after change: ChangePolicyRequest) throws(RPCError) -> ClusterPolicy {
+        if !isPlanned, change.mode != .sameMode, let kept = policyKeepingMap { return try applying(change, to: kept) }
+        if change.remove.isEmpty, change.add.isEmpty { return try applying(change, to: plannedPolicy()) }
+        return try applying(
+            change,
+            to: plannedPolicy(or: "run shardkv shardmap \(change.add.isEmpty ? "remove" : "add")")
+        )
+    }
+
+    /// - Throws: INVALID_ARGUMENT, or FAILED_PRECONDITION if too few nodes would stay.
+    package func applying(_ change: ChangePolicyRequest, to policy: ClusterPolicy) throws(RPCError) -> ClusterPolicy {
+        if let fault = change.fault { throw RPCError(.invalidArgument, fault) }
+        try requireKnown(change.remove)
+        var policy = policy
+        policy.isPlanned = change.mode != .file
+        policy.removed = policy.removed.union(change.remove).subtracting(change.add)
+        policy.replicas = change.replicas ?? policy.replicas
+        policy.replaceAfterMilliseconds = change.replaceAfterMilliseconds ?? policy.replaceAfterMilliseconds
+        if let pause = change.pauseMilliseconds {
+            policy.pausedUntilMilliseconds = pause == 0 ? 0 : SteadyClock.wall.milliseconds + pause
+        }
+        if change.replicas != nil || !change.remove.isEmpty { try requireNodes(for: policy) }
+        guard let minimum = change.minMembers else { return policy }
+        guard minimum <= policy.replicas else {
+            let message = "--min-members is \(minimum), and a shard has only \(policy.replicas) replicas"
+            throw RPCError(.invalidArgument, message)
+        }
+        policy.minMembers = minimum == 0 ? nil : minimum
+        return policy
+    }
+
+    /// Those of the map; before the first map, those that have registered.
+    var nodeNames: [String] { map?.nodeNames ?? registrations.keys.sorted(by: NaturalOrder.precedes) }
+
+    func requireKnown(_ names: [String]) throws(RPCError) {
+        let known = Set(registrations.keys).union(nodeNames).union(policy?.removed ?? [])
+        guard let unknown = names.first(where: { !known.contains($0) }) else { return }
+        throw RPCError(.invalidArgument, "there is no node \(unknown); there are \(nodeNames.joined(separator: ", "))")
+    }
+
+    /// Throws unless enough nodes stay for the policy's replicas.
+    private func requireNodes(for policy: ClusterPolicy) throws(RPCError) {
+        let count = map.map { $0.nodes.keys.count { !policy.removed.contains($0) } } ?? policy.nodeCount
+        guard count < policy.replicas else { return }
+        throw RPCError(
+            .failedPrecondition,
+            "\(count) node\(count == 1 ? "" : "s") cannot hold \(policy.replicas) replicas of a shard: "
+                + "start another node first and wait until shardkv status lists it, or choose fewer replicas"
+        )
+    }
+}
+
+extension ChangePolicyRequest {
+    /// 100 years.
+    private static let maxMilliseconds: UInt64 = 36_500 * 86_400_000
+
+    /// Why no cluster can take this change; nil = it is valid.
+    package var fault: String? {
+        if !(1...255).contains(replicas ?? 1) { return "--replicas must be 1…255" }
+        if !(0...255).contains(minMembers ?? 0) { return "--min-members must be 0…255" }
+        if !(1000...Self.maxMilliseconds).contains(replaceAfterMilliseconds ?? 1000) {
+            return "--replace-after must be at least 1s, and at most 100 years"
+        }
+        if pauseMilliseconds ?? 0 > Self.maxMilliseconds { return "--pause must be at most 100 years" }
+        if mode == .file, self != Self(mode: .file) { return "--mode file has no policy: edit the map instead" }
+        return nil
+    }
+}
+
+extension PolicyReport {
+    package init(_ policy: ClusterPolicy) {
+        self.init()
+        guard policy.isPlanned else { return }
+        (isPlanned, shards, replicas) = (true, policy.shardCount, policy.replicas)
+        minMembers = min(replicas, policy.minMembers ?? (replicas >= 3 ? 2 : 1))
+        replaceAfterMilliseconds = policy.replaceAfterMilliseconds
+        pausedMilliseconds = WallTime(milliseconds: policy.pausedUntilMilliseconds).milliseconds(
+            since: SteadyClock.wall
+        )
+        removed = policy.removed.sorted(by: NaturalOrder.precedes)
+    }
+}
