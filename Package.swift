@@ -98,7 +98,8 @@ let package = Package(
         .program(
             "ShardKVCommand",
             [
-                "CEdit", "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry",
+                "CEdit", "CLinux", "COpenSSL", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity",
+                "KVRegistry",
                 "KVDiskLog", "KVNode", "KVEventLoop", "KVClient", "KVConnections", "ShardKV", "ShardKVServer",
                 "CSubreaper", .argumentParser, .histogram, .logging, .nioCore, .nioPosix,
             ]

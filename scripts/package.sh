@@ -1,20 +1,26 @@
 #!/usr/bin/env bash
 # Builds all that a release has, and tries each part in a fresh root (scripts/test-package.sh).
 #
-#   scripts/package.sh [DIRECTORY]
+#   scripts/package.sh [--deb] [DIRECTORY]
 #
 # Writes into DIRECTORY (.build/package), with the program's own version:
 #   shardkv_VERSION_ARCHITECTURE.tar.gz      the program with its libraries, for a Linux without Swift
-#   shardkv_VERSION_ARCHITECTURE.deb         the program, its manual, shell completions and a systemd unit
+#   shardkv_VERSION_ARCHITECTURE.deb         the program, its manual, shell completions and systemd units
 #   shardkv_VERSION_ARCHITECTURE.image.tar   a container image, for docker load or podman load
 #   shardkv-VERSION-py3-none-any.whl         the Python client
 #   SHA256SUMS
 #
+# --deb builds only the Debian package, and does not try it.
 # SHARDKV_BINARY=PROGRAM packages that program instead of building one.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
 source "$(dirname "$0")/requirements.sh"
 help_if_asked "$@"
+only_deb=false
+if [ "${1:-}" = --deb ]; then
+    only_deb=true
+    shift
+fi
 output=$(realpath -m "${1:-$(dirname "$0")/../.build/package}")
 program=${SHARDKV_BINARY:+$(realpath "$SHARDKV_BINARY")}
 cd "$(dirname "$0")/.."
@@ -71,11 +77,12 @@ completion bash usr/share/bash-completion/completions/shardkv
 completion zsh usr/share/zsh/vendor-completions/_shardkv
 completion fish usr/share/fish/vendor_completions.d/shardkv.fish
 
-install -D -m 644 packaging/shardkv@.service "$root/usr/lib/systemd/system/shardkv@.service"
+install -D -m 644 -t "$root/usr/lib/systemd/system" packaging/*.service
+install -D -m 755 -t "$root/usr/sbin" packaging/shardkv-install
 install -D -m 644 -t "$root/usr/share/doc/shardkv/examples" packaging/node.env packaging/prometheus/*.yml
 install -D -m 644 packaging/grafana/dashboard.json "$root/usr/share/doc/shardkv/examples/grafana-dashboard.json"
 install -D -m 644 -t "$root/usr/share/doc/shardkv" CHANGELOG.md docs/operations.md
-install -m 755 scripts/{rolling-restart,make-certificates,requirements}.sh "$root/usr/share/doc/shardkv/examples/"
+install -m 755 scripts/{rolling-restart,requirements}.sh "$root/usr/share/doc/shardkv/examples/"
 install -D -m 644 LICENSE "$root/usr/share/doc/shardkv/copyright"
 install -d -m 755 "$root/etc/shardkv"
 
@@ -89,11 +96,17 @@ Maintainer: ShardKV maintainers <maintainers@shardkv.invalid>
 Section: database
 Priority: optional
 Depends: $(printf '%s\n' "${depends[@]}" | sort -u | paste -sd, | sed 's/,/, /g')
+Suggests: etcd-server, openssh-client
 Installed-Size: $(du -sk "$root/usr" | cut -f1)
 Description: sharded, replicated key-value store
- The server, the command line client and a systemd unit that runs one node.
+ The server, the command line client and systemd units for a node and its etcd.
 END
 dpkg-deb --root-owner-group -Zgzip --build "$root" "$output/$name.deb" >&2
+if $only_deb; then
+    step
+    echo "$output/$name.deb"
+    exit
+fi
 
 step "tarball"
 # It needs only the C library from its host.

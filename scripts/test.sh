@@ -21,7 +21,7 @@ export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
 step "lint"
 swift format lint --strict --parallel -r --configuration .swift-format Package.swift Sources Tests Tools \
     examples/swift clients/swift-server/{Package.swift,Sources,Tests}
-shellcheck -x scripts/*.sh clients/python/tools/*.sh .ci/run
+shellcheck -x scripts/*.sh clients/python/tools/*.sh .ci/run packaging/shardkv-install
 
 step "generated sources"
 scripts/generate-proto.sh --check

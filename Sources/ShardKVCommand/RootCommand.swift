@@ -23,7 +23,8 @@ struct RootCommand: AsyncParsableCommand {
             """,
         version: "shardkv \(Version.current)",
         subcommands: [
-            ServerCommand.self, InitCommand.self, NodeCommand.self, PlanCommand.self, PolicyCommand.self,
+            SetupCommand.self, ServerCommand.self, InitCommand.self, NodeCommand.self, PlanCommand.self,
+            PolicyCommand.self,
             SettingsCommand.self,
             GetCommand.self, SetCommand.self, DeleteCommand.self, IncrementCommand.self, TouchCommand.self,
             TTLCommand.self, KeysCommand.self, WatchCommand.self, TransactCommand.self, LockCommand.self,

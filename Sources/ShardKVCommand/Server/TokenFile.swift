@@ -53,6 +53,18 @@ struct TokenFile {
         return true
     }
 
+    /// Lists the name of a client's certificate. A name that is listed keeps its line, with any limits in it.
+    /// - Parameter allow: nil = the name must be listed already.
+    mutating func listCertificate(_ name: String, allow: Permissions?) throws(CommandFailure) {
+        let entries = lines.compactMap { try? AccessList.entry($0, number: 0) }
+        if let listed = entries.first(where: { $0.name == name && $0.proof == .certificate }) {
+            if allow == nil || allow == listed.permissions { return }
+            throw CommandFailure("\(name) has the permissions \(listed.permissions): to change them, edit \(path)")
+        }
+        guard let allow else { throw CommandFailure("\(name) is new: say what it may do, such as --allow read,write") }
+        lines.append(Substring(AccessList.Credential(name: name, permissions: allow, proof: .certificate).line))
+    }
+
     /// Servers see the file before or after the change.
     func write() throws(CommandFailure) {
         try FollowedFile.replace(path, with: lines.joined(separator: "\n") + "\n", mode: 0o600)

@@ -1,10 +1,10 @@
 package import Foundation
 
-/// An authority of the test's own, and certificates of it, made by `scripts/make-certificates.sh`.
+/// An authority of the test's own, and certificates of it, made by `shardkv setup certificates`.
 package final class TestCertificates: Sendable {
     package let directory: URL
 
-    /// - Parameter names: as the script takes them, `NAME@ADDRESS` for servers.
+    /// - Parameter names: as that command takes them, `NAME@ADDRESS` for servers.
     package init(_ names: [String]) throws {
         directory = FileManager.default.temporaryDirectory.appendingPathComponent("certificates-\(UUID().uuidString)")
         try make(names)
@@ -14,7 +14,7 @@ package final class TestCertificates: Sendable {
 
     /// Makes certificates in place of those that are there.
     package func make(_ names: [String], days: Int = 30) throws {
-        try run([Repository.file("scripts/make-certificates.sh").path, "--days", "\(days)", directory.path] + names)
+        try run([Binary.path, "setup", "certificates", "--days", "\(days)", directory.path] + names)
     }
 
     /// Replaces a certificate by one that a client cannot use, as public authorities issue them.

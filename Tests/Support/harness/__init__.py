@@ -8,6 +8,7 @@ from .cluster import Cluster, Node, in_a_ring
 from .credentials import Credentials, make_certificates
 from .disks import SimulatedDisk, preload
 from .etcd import Etcd
+from .machines import Machine
 from .network import Network
 from .processes import Process, eventually, flags, free_port, reserved_port
 from .programs import ROOT, TOOLS, HarnessError, call, etcd_program, fetch, install, server_program
@@ -19,6 +20,7 @@ __all__ = [
     "Credentials",
     "Etcd",
     "HarnessError",
+    "Machine",
     "Network",
     "Node",
     "Process",

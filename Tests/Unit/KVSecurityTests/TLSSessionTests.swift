@@ -77,16 +77,15 @@ struct TLSSessionTests {
         )
     }
 
-    @Test func theScriptSignsOnlyWithTheKeyOfItsCA() throws {
+    @Test func theCommandSignsOnlyWithTheKeyOfItsCA() throws {
         let mixed = try TestCertificates(["web"])
         try Data(contentsOf: URL(filePath: ours.authority)).write(to: URL(filePath: mixed.authority))
-        let key = try Data(contentsOf: URL(filePath: mixed.key("web")))
+        let certificate = try Data(contentsOf: URL(filePath: mixed.certificate("web")))
         #expect(throws: (any Error).self) { try mixed.make(["web"]) }
-        let files = try FileManager.default.contentsOfDirectory(atPath: mixed.directory.path)
-        #expect(try Data(contentsOf: URL(filePath: mixed.key("web"))) == key && !files.contains("web.key.new"))
+        #expect(try Data(contentsOf: URL(filePath: mixed.certificate("web"))) == certificate)
     }
 
-    @Test func theScriptKeepsACAWhoseKeyIsElsewhere() throws {
+    @Test func theCommandKeepsACAWhoseKeyIsElsewhere() throws {
         let files = try TestCertificates(["web"])
         let authority = try Data(contentsOf: URL(filePath: files.authority))
         try FileManager.default.removeItem(atPath: files.key("ca"))
@@ -271,6 +270,7 @@ struct TLSSessionTests {
         guard case .refused = credentials.refresh() else { return #expect(Bool(false), "the fault was not told") }
         #expect(credentials.refresh() == .none)
         #expect(try #require(credentials.context.certificates.first?.expiresAtSeconds) > expiry + 29 * 86400)
+        try FileManager.default.removeItem(atPath: certificates.key("n1"))
         try certificates.make(["n1@127.0.0.1"])
         #expect(credentials.refresh() == .loaded)
     }

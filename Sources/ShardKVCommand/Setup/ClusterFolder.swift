@@ -1,0 +1,223 @@
+import ArgumentParser
+import CLinux
+import Glibc
+import KVSecurity
+
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
+
+/// The files of `shardkv setup`. `operator/` has the originals, from which each `hosts/NODE/` is derived.
+///
+/// `packaging/shardkv-install` copies a host's folder to /etc/shardkv.
+final class ClusterFolder {
+    static let defaultDays = 365
+    private static let inventoryFile = "inventory.json"
+    private static let installed = "/etc/shardkv"
+
+    /// The operator's files.
+    let own: PrivateFolder
+    private(set) var inventory: Inventory
+    private let root: PrivateFolder
+    /// A file descriptor that keeps other commands out.
+    private let lock: Int32
+
+    /// Opens an existing folder.
+    convenience init(_ path: String) throws {
+        guard access("\(path)/operator/\(Self.inventoryFile)", F_OK) == 0 else {
+            throw CommandFailure(
+                "\(path) has no operator/\(Self.inventoryFile): name the folder of shardkv setup create"
+            )
+        }
+        try self.init(path, new: nil)
+    }
+
+    /// - Parameter new: the inventory for a folder that has none. Only such a folder gets CAs, a secret and tokens.
+    init(_ path: String, new: Inventory?) throws {
+        root = try PrivateFolder(path)
+        own = try PrivateFolder(root["operator"])
+        lock = open(root.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard flock(lock, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK else {
+            throw CommandFailure("another shardkv setup is using \(path): wait until it ends")
+        }
+        if let new, !own.has(Self.inventoryFile) {
+            inventory = new
+            try createSecrets()
+            return
+        }
+        let text = try own.read(Self.inventoryFile)
+        guard let read = try? JSONDecoder().decode(Inventory.self, from: Data(text.utf8)), !read.members.isEmpty else {
+            throw CommandFailure("\(path)/operator/\(Self.inventoryFile) is damaged: restore it from a backup")
+        }
+        inventory = read
+    }
+
+    deinit { close(lock) }
+
+    func path(of host: Inventory.Host) -> String { root["hosts/\(host.node)"] }
+
+    /// Changes the inventory, and brings all derived files up to date.
+    /// - Parameters:
+    ///   - days: the lifetime of the certificates that it issues.
+    ///   - renews: it issues all certificates again, and not only the missing ones.
+    func update(days: Int = defaultDays, renews: Bool = false, _ change: (inout Inventory) throws -> Void = { _ in })
+        throws
+    {
+        try checkEditedFiles()
+        let before = inventory.hosts
+        try change(&inventory)
+        for host in inventory.hosts { try write(host, days: days, renews: renews || !before.contains(host)) }
+        if renews || !own.has("etcd-client.pem") {
+            try CertificateAuthority("etcd-ca", in: own).issue("etcd-client", in: own, to: "operator", days: days)
+        }
+        try own.write("env", environment)
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
+        try own.write(Self.inventoryFile, String(decoding: encoder.encode(inventory), as: UTF8.self) + "\n")
+        let hosts = try PrivateFolder(root["hosts"])
+        for old in before where hosts.has(old.node) && !inventory.hosts.contains(where: { $0.node == old.node }) {
+            try hosts.move(old.node, to: PrivateFolder(root["retired"]))
+        }
+    }
+
+    /// Issues or renews a client's certificate, and lists it in the tokens file.
+    /// - Parameter permissions: nil = those that the file has for it.
+    /// - Returns: the path of its folder.
+    func issueClient(_ name: HostName, allow permissions: Permissions?, days: Int) throws -> String {
+        let serverNames = (inventory.hosts.map(\.address) + inventory.sharedNames).map { $0.rawValue.lowercased() }
+        if name.isAddress || Inventory.isNodeName(name.rawValue) || serverNames.contains(name.rawValue.lowercased()) {
+            throw CommandFailure("\(name) is reserved for servers: give the client another name")
+        }
+        let path = root["clients/\(name)"]
+        try FollowedFile.withLock(own["tokens"]) {
+            var tokens = try TokenFile(path: own["tokens"])
+            try tokens.listCertificate(name.rawValue, allow: permissions)
+            let folder = try PrivateFolder(path)
+            try CertificateAuthority("ca", in: own).issue("client", in: folder, to: name.rawValue, days: days)
+            try folder.write("ca.pem", own.read("ca.pem"))
+            try tokens.write()
+        }
+        return path
+    }
+
+    /// A mistake in one of these files would keep all nodes from starting.
+    private func checkEditedFiles() throws {
+        let tokens = try own.read("tokens")
+        do { _ = try AccessList(tokens) } catch { throw CommandFailure("\(own["tokens"]): \(error)") }
+        let options = try [nodeSettings(of: inventory.hosts[0]), own.read("server.env")].flatMap { text in
+            let unquoted: String = text.filter { $0 != "\"" && $0 != "'" }
+            return ServerVariables(unquoted.split(whereSeparator: \.isNewline).map { String($0) }).options
+        }
+        do { _ = try ServerCommand.parse(options) } catch {
+            throw CommandFailure("\(own["server.env"]): \(ServerCommand.message(for: error))")
+        }
+    }
+
+    private func createSecrets() throws {
+        // etcd admits every certificate of its CA, so the clients' certificates must come from another one.
+        for name in ["ca", "etcd-ca"] { _ = try CertificateAuthority(name, in: own, creates: true) }
+        if !own.has("secret") { try own.write("secret", ClusterSecret.random() + "\n") }
+        let holders: [(String, Permissions)] = [("admin", [.read, .write, .administer]), ("app", [.read, .write])]
+        for (name, permissions) in holders where !own.has("\(name).token") {
+            let token = AccessToken.random()
+            var tokens = try TokenFile(path: own["tokens"])
+            _ = try tokens.add(token.digest, for: name, allow: permissions)
+            try tokens.write()
+            try own.write("\(name).token", token.text + "\n")
+        }
+        guard !own.has("server.env") else { return }
+        try own.write(
+            "server.env",
+            """
+            # operator/server.env: your own options for all nodes. They override the generated ones.
+            # SHARDKV_SERVER_MAX_MEMORY=8GiB
+
+            """
+        )
+    }
+
+    private func write(_ host: Inventory.Host, days: Int, renews: Bool) throws {
+        let folder = try PrivateFolder(path(of: host))
+        func issue(_ file: String, by authority: String, to name: String, hosts: [HostName]) throws {
+            guard renews || !folder.has("\(file).pem") || !folder.has("\(file).key") else { return }
+            try CertificateAuthority(authority, in: own).issue(file, in: folder, to: name, hosts: hosts, days: days)
+        }
+        for name in ["ca.pem", "etcd-ca.pem", "secret"] { try folder.write(name, own.read(name)) }
+        // A copy could be stale, and bring a revoked token back.
+        try folder.link("tokens", to: "../../operator/tokens")
+        try issue("node", by: "ca", to: host.node, hosts: [host.address] + inventory.sharedNames)
+        try issue("etcd-client", by: "etcd-ca", to: host.node, hosts: [])
+        try folder.write("\(host.node).env", nodeSettings(of: host) + own.read("server.env"))
+        guard let number = host.member, let name = host.memberName else { return }
+        try issue("etcd-member", by: "etcd-ca", to: name, hosts: [host.address])
+        try folder.write("etcd-member.conf", etcdSettings(of: host, name, number))
+    }
+
+    private func nodeSettings(of host: Inventory.Host) -> String {
+        """
+        # shardkv setup writes this file, and overwrites changes.
+        SHARDKV_SERVER_ADDRESS=\(host.address.at(Inventory.Port.native))
+        SHARDKV_SERVER_LISTEN=none
+        SHARDKV_SERVER_TLS_LISTEN=\(host.address.listener(Inventory.Port.native))
+        SHARDKV_SERVER_GRPC_LISTEN=\(host.address.listener(Inventory.Port.grpc))
+        SHARDKV_SERVER_ADMIN_LISTEN=127.0.0.1:\(Inventory.Port.admin)
+        SHARDKV_SERVER_ZONE=\(host.zone ?? "")
+        SHARDKV_SERVER_DATA_DIR=/var/lib/shardkv/\(host.node)
+        SHARDKV_SERVER_TLS_CA=\(Self.installed)/ca.pem
+        SHARDKV_SERVER_TLS_CERTIFICATE=\(Self.installed)/node.pem
+        SHARDKV_SERVER_TLS_KEY=\(Self.installed)/node.key
+        SHARDKV_SERVER_TOKENS=\(Self.installed)/tokens
+        SHARDKV_SERVER_CLUSTER_SECRET_FILE=\(Self.installed)/secret
+        SHARDKV_SERVER_REGISTRY=\(inventory.registry)
+        SHARDKV_SERVER_ETCD_CA=\(Self.installed)/etcd-ca.pem
+        SHARDKV_SERVER_ETCD_CERTIFICATE=\(Self.installed)/etcd-client.pem
+        SHARDKV_SERVER_ETCD_KEY=\(Self.installed)/etcd-client.key
+
+        """
+    }
+
+    private func etcdSettings(of host: Inventory.Host, _ name: String, _ number: Int) -> String {
+        // Later members join one at a time, and each must list exactly the members that etcd has by then.
+        let isFounder = number <= inventory.members.count
+        let peers = inventory.members.filter { isFounder || $0.member! <= number }
+        return """
+            # shardkv setup writes this file, and overwrites changes.
+            ETCD_NAME=\(name)
+            ETCD_DATA_DIR=/var/lib/shardkv-etcd/\(name)
+            ETCD_INITIAL_CLUSTER=\(peers.map { "\($0.memberName!)=\($0.peerURL)" }.joined(separator: ","))
+            ETCD_INITIAL_CLUSTER_STATE=\(isFounder ? "new" : "existing")
+            ETCD_INITIAL_ADVERTISE_PEER_URLS=\(host.peerURL)
+            ETCD_LISTEN_PEER_URLS=https://\(host.address.listener(Inventory.Port.etcdPeer))
+            ETCD_ADVERTISE_CLIENT_URLS=https://\(host.address.at(Inventory.Port.etcdClient))
+            ETCD_LISTEN_CLIENT_URLS=https://\(host.address.listener(Inventory.Port.etcdClient))
+            ETCD_PRE_VOTE=true
+            ETCD_AUTO_COMPACTION_RETENTION=1h
+            ETCD_CLIENT_CERT_AUTH=true
+            ETCD_TRUSTED_CA_FILE=\(Self.installed)/etcd-ca.pem
+            ETCD_CERT_FILE=\(Self.installed)/etcd-member.pem
+            ETCD_KEY_FILE=\(Self.installed)/etcd-member.key
+            ETCD_PEER_CLIENT_CERT_AUTH=true
+            ETCD_PEER_TRUSTED_CA_FILE=\(Self.installed)/etcd-ca.pem
+            ETCD_PEER_CERT_FILE=\(Self.installed)/etcd-member.pem
+            ETCD_PEER_KEY_FILE=\(Self.installed)/etcd-member.key
+
+            """
+    }
+
+    private var environment: String {
+        let endpoints = inventory.members.map { "https://\($0.address.at(Inventory.Port.etcdClient))" }
+        return """
+            # Source this file to administer the cluster. shardkv setup writes it, and overwrites changes.
+            export SHARDKV_URL=\(inventory.url.quotedForShell)
+            export SHARDKV_TLS_CA=\(own["ca.pem"].quotedForShell)
+            export SHARDKV_TOKEN="$(cat \(own["admin.token"].quotedForShell))"
+            export ETCDCTL_ENDPOINTS=\(endpoints.joined(separator: ",").quotedForShell)
+            export ETCDCTL_CACERT=\(own["etcd-ca.pem"].quotedForShell)
+            export ETCDCTL_CERT=\(own["etcd-client.pem"].quotedForShell)
+            export ETCDCTL_KEY=\(own["etcd-client.key"].quotedForShell)
+
+            """
+    }
+}

@@ -1,0 +1,132 @@
+import ArgumentParser
+
+/// The hosts of a cluster that `shardkv setup` manages, and the changes that are not installed yet.
+struct Inventory: Codable, Equatable {
+    /// `HOST` or `HOST=ZONE`.
+    struct Place {
+        let address: HostName
+        var zone: String?
+
+        init(_ text: String) throws {
+            let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+            address = try HostName.parse(parts[0].lowercased())
+            zone = parts.dropFirst().first
+            guard let zone else { return }
+            guard (1...63).contains(zone.count), zone.allSatisfy({ $0.isLetter || $0.isNumber || "-_.".contains($0) })
+            else { throw ValidationError("a zone has 1 to 63 letters, digits, dots, hyphens and underscores") }
+        }
+    }
+
+    struct Host: Codable, Equatable {
+        let node: String
+        let address: HostName
+        var zone: String?
+        /// The number of its etcd member; nil = it has none. Each new member has a higher number than all before it.
+        var member: Int?
+
+        var memberName: String? { member.map { "e\($0)" } }
+        var peerURL: String { "https://\(address.at(Port.etcdPeer))" }
+        var label: String { "\(node) (\(address))" }
+    }
+
+    /// etcd's are not its usual ones, so that it runs beside any other etcd of the host.
+    enum Port {
+        static let native = 9000
+        static let admin = 9100
+        static let grpc = 9101
+        static let etcdClient = 9379
+        static let etcdPeer = 9380
+    }
+
+    let shards: Int
+    /// Further names in each node's certificate, such as that of a load balancer.
+    var sharedNames: [HostName]
+    private(set) var hosts: [Host]
+    /// Hosts that were replaced or removed, until their nodes and etcd members have left the cluster.
+    var retired: [Host] = []
+    /// The etcd members up to this number have started; 0 = the cluster is not bootstrapped yet.
+    var startedMembers = 0
+    /// The number of the newest node. No name is used twice, so a retired host that returns does no harm.
+    private var lastNode: Int
+
+    /// Spreads etcd's members over the zones.
+    init(_ places: [Place], memberCount: Int, shards: Int, sharedNames: [HostName]) throws(CommandFailure) {
+        guard places.count >= memberCount else {
+            throw CommandFailure("name at least \(memberCount) hosts, one for each member of etcd")
+        }
+        (self.shards, self.sharedNames, hosts, lastNode) = (shards, sharedNames, [], 0)
+        for place in places { try add(place) }
+        let ranks = places.indices.map { index in places[..<index].count { $0.zone == places[index].zone } }
+        let chosen = places.indices.sorted { (ranks[$0], $0) < (ranks[$1], $1) }.prefix(memberCount)
+        for (number, index) in zip(1..., chosen.sorted()) { hosts[index].member = number }
+    }
+
+    var isBootstrapped: Bool { startedMembers > 0 }
+
+    /// The hosts that run etcd, the oldest member first.
+    var members: [Host] { hosts.filter { $0.member != nil }.sorted { $0.member! < $1.member! } }
+
+    /// The hosts whose members have yet to join a running etcd.
+    var joiners: [Host] { isBootstrapped ? members.filter { $0.member! > startedMembers } : [] }
+
+    var registry: String {
+        "etcd://" + members.map { $0.address.at(Port.etcdClient) }.sorted().joined(separator: ",")
+    }
+
+    var url: String { "shardkv://" + hosts.map { $0.address.at(Port.native) }.joined(separator: ",") }
+
+    /// Whether a node has this name, or may get it.
+    static func isNodeName(_ name: String) -> Bool { name.lowercased().first == "n" && UInt(name.dropFirst()) != nil }
+
+    mutating func add(_ place: Place) throws(CommandFailure) {
+        if let other = hosts.first(where: { $0.address == place.address }) {
+            throw CommandFailure("\(place.address) is already the host of \(other.node)")
+        }
+        if let other = retired.first(where: { $0.address == place.address }) {
+            throw CommandFailure("\(other.label) has yet to leave the cluster: run shardkv setup install first")
+        }
+        if let first = hosts.first, (first.zone == nil) != (place.zone == nil) {
+            throw CommandFailure(
+                "either all hosts have a zone (HOST=ZONE) or none: see \(first.address) and \(place.address)"
+            )
+        }
+        lastNode += 1
+        hosts.append(Host(node: "n\(lastNode)", address: place.address, zone: place.zone))
+    }
+
+    /// The successor inherits the zone, and gets a new etcd member if the old host had one. At the same address it also
+    /// keeps the node's name.
+    mutating func replace(_ name: String, by place: Place) throws(CommandFailure) {
+        guard isBootstrapped else {
+            throw CommandFailure("the cluster was never installed: run shardkv setup create with a new folder instead")
+        }
+        let index = try index(of: name)
+        let old = hosts[index]
+        var place = place
+        place.zone = place.zone ?? old.zone
+        let member = old.member.map { _ in hosts.compactMap(\.member).max()! + 1 }
+        if place.address == old.address {
+            (hosts[index].zone, hosts[index].member) = (place.zone, member)
+        } else {
+            try add(place)
+            hosts[hosts.count - 1].member = member
+            hosts.remove(at: index)
+        }
+        retired.append(old)
+    }
+
+    mutating func remove(_ name: String) throws(CommandFailure) {
+        let index = try index(of: name)
+        guard hosts[index].member == nil else {
+            throw CommandFailure("\(hosts[index].label) runs a member of etcd: use shardkv setup replace")
+        }
+        retired.append(hosts.remove(at: index))
+    }
+
+    /// - Parameter name: a host's address, or else its node's name.
+    private func index(of name: String) throws(CommandFailure) -> Int {
+        let found = hosts.indices.filter { hosts[$0].address.rawValue == name || hosts[$0].node == name }
+        if let index = found.first(where: { hosts[$0].node != name }) ?? found.first { return index }
+        throw CommandFailure("there is no host \(name); there are \(hosts.map(\.label).joined(separator: ", "))")
+    }
+}

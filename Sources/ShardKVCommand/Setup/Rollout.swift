@@ -1,0 +1,174 @@
+import ArgumentParser
+import KVRegistry
+import KVSharding
+import KVWire
+
+/// `shardkv setup install`: makes the running cluster match its folder. Each step can be repeated after a failure.
+struct Rollout {
+    let folder: ClusterFolder
+    /// Nil = the operator installs the hosts' folders.
+    let installer: RemoteInstaller?
+    /// For each step.
+    let timeout: Duration
+
+    private var inventory: Inventory { folder.inventory }
+    private var timeoutArgument: String { "\(Int(timeout / .milliseconds(1)))ms" }
+
+    private var clientArguments: [String] {
+        ["--url", inventory.url, "--tls-ca", folder.own["ca.pem"], "--token-file", folder.own["admin.token"]]
+    }
+
+    private var registryArguments: [String] {
+        [
+            "--registry", inventory.registry, "--etcd-ca", folder.own["etcd-ca.pem"],
+            "--etcd-certificate", folder.own["etcd-client.pem"], "--etcd-key", folder.own["etcd-client.key"],
+        ]
+    }
+
+    func run() async throws {
+        try folder.update()
+        if !inventory.isBootstrapped { for host in inventory.hosts { try run(.check, on: host) } }
+        // A dead host must not keep a revoked token valid on the others.
+        var (outdated, missed) = ([Inventory.Host](), [Inventory.Host]())
+        for host in inventory.hosts where !inventory.joiners.contains(host) {
+            do throws(CommandFailure) { if try run(.install, on: host) { outdated.append(host) } } catch {
+                guard inventory.isBootstrapped else { throw error }
+                StandardStream.note("warning: \(error.message)")
+                missed.append(host)
+            }
+        }
+        if inventory.isBootstrapped { outdated += try await replaceMembers() } else { try await bootstrap() }
+        guard missed.isEmpty else {
+            throw CommandFailure(
+                "the old files stay in force on \(missed.map(\.label).listed), and no node was removed or restarted: "
+                    + "repair that or run shardkv setup replace, then install again"
+            )
+        }
+        try await replaceNodes()
+        for host in outdated {
+            try await NodeCommand.MayStop.parse([host.node, "--wait", timeoutArgument] + clientArguments).run()
+            try run(.restart, on: host)
+        }
+        try await StatusCommand.parse(["--wait-ready", timeoutArgument] + clientArguments).run()
+    }
+
+    @discardableResult
+    private func run(_ step: RemoteInstaller.Step, on host: Inventory.Host) throws(CommandFailure) -> Bool {
+        let path = folder.path(of: host)
+        if let installer { return try installer.run(step, on: host, folder: path) }
+        if step == .install {
+            StandardStream.note("copy \(path) to \(host.address) now, and run shardkv-install there")
+        }
+        return false
+    }
+
+    // MARK: etcd
+
+    private func openEtcd() throws -> EtcdRegistry {
+        guard let etcd = try RegistryOptions.parse(registryArguments).open() as? EtcdRegistry else {
+            preconditionFailure("the inventory names an etcd")
+        }
+        return etcd
+    }
+
+    /// Runs only once, so that a lost registry is never replaced by an empty cluster.
+    private func bootstrap() async throws {
+        try await waitForMembers(inventory.members, of: openEtcd())
+        let sizes = ["--nodes", "\(inventory.hosts.count)", "--shards", "\(inventory.shards)"]
+        _ = try await InitCommand.parse(sizes + registryArguments).bootstrap()
+        try folder.update { $0.startedMembers = $0.members.count }
+    }
+
+    /// Removes before it adds, as etcd's manual advises: a dead member and an unstarted one would be half of four. etcd
+    /// itself refuses a change that would cost its quorum.
+    /// - Returns: the hosts whose nodes need a restart.
+    private func replaceMembers() async throws -> [Inventory.Host] {
+        guard !inventory.joiners.isEmpty else { return [] }
+        for host in inventory.joiners { try run(.check, on: host) }
+        let etcd = try openEtcd()
+        let advice =
+            "etcd's other members must run, and this machine must reach their port \(Inventory.Port.etcdClient)"
+        try await wait(for: "etcd to remove the replaced member", advice) {
+            guard let old = try await etcd.listMembers().first(where: isRetired) else { return true }
+            try await etcd.remove(old)
+            return false
+        }
+        var outdated: [Inventory.Host] = []
+        for host in inventory.joiners {
+            try await wait(for: "etcd to admit \(host.address)", advice) {
+                if try await etcd.listMembers().contains(where: { $0.peerURL == host.peerURL && !isRetired($0) }) {
+                    return true
+                }
+                try await etcd.addMember(peerURL: host.peerURL)
+                return false
+            }
+            if try run(.install, on: host) { outdated.append(host) }
+            try await waitForMembers([host], of: etcd)
+            try folder.update { $0.startedMembers = host.member! }
+        }
+        return outdated
+    }
+
+    private func isRetired(_ member: EtcdPeer) -> Bool {
+        if let name = member.name { return inventory.retired.contains { $0.memberName == name } }
+        return inventory.retired.contains { $0.peerURL == member.peerURL }
+            && !inventory.members.contains { $0.peerURL == member.peerURL }
+    }
+
+    private func waitForMembers(_ hosts: [Inventory.Host], of etcd: EtcdRegistry) async throws {
+        let advice =
+            "read journalctl -u shardkv-etcd there, and check the ports \(Inventory.Port.etcdClient), also from this "
+            + "machine, and \(Inventory.Port.etcdPeer)"
+        try await wait(for: "etcd on \(hosts.map(\.address.rawValue).listed)", advice) {
+            let started = try await etcd.listMembers().filter(\.hasStarted).map(\.name)
+            return hosts.allSatisfy { started.contains($0.memberName) }
+        }
+    }
+
+    // MARK: Nodes
+
+    /// Waits until the shard map has the new nodes, and then empties the retired ones.
+    private func replaceNodes() async throws {
+        let (cluster, wanted) = (try PolicyOptions.parse(clientArguments), inventory.hosts.map(\.node))
+        var mapped: [String] = []
+        let advice = "read journalctl -u 'shardkv@*' on the hosts, and check the port \(Inventory.Port.native)"
+        try await wait(for: "the nodes", advice) {
+            mapped = try await cluster.plan(without: []).nodes
+            let removed = try await cluster.change(ChangePolicyRequest()).removed
+            let missing = wanted.filter { !mapped.contains($0) && !removed.contains($0) }
+            guard missing.isEmpty else { throw CommandFailure("the shard map lacks \(missing.listed)") }
+            return true
+        }
+        let leaving = inventory.retired.filter { !wanted.contains($0.node) }
+        let names = mapped.filter { name in leaving.contains { $0.node == name } }
+        if !names.isEmpty {
+            try await NodeCommand.Remove.parse(names + ["--wait", timeoutArgument] + clientArguments).run()
+        }
+        for host in leaving {
+            // A node that the planner has already replaced must get no shards if it returns. One that never started is
+            // unknown to the cluster, which refuses the name.
+            do throws(CommandFailure) { try await cluster.change(ChangePolicyRequest(remove: [host.node])) } catch {
+                if error.isTransient { throw error }
+            }
+            StandardStream.note(
+                "\(host.label) has left the cluster: shut it down, and erase its disks, which hold keys"
+            )
+        }
+        try folder.update { $0.retired = [] }
+    }
+
+    /// Repeats `attempt` until it returns true. It may throw meanwhile.
+    private func wait(for subject: String, _ advice: String, _ attempt: () async throws -> Bool) async throws {
+        StandardStream.note("waiting for \(subject)")
+        let start = ContinuousClock.now
+        var hasAdvised = false
+        while true {
+            var reason = ""
+            do { if try await attempt() { return } } catch { reason = " (\(error))" }
+            let (waited, message) = (ContinuousClock.now - start, "waiting for \(subject)\(reason): \(advice)")
+            if waited >= timeout { throw CommandFailure("gave up \(message); then install again") }
+            if waited >= .seconds(20), !exchange(&hasAdvised, with: true) { StandardStream.note("still \(message)") }
+            try await Task.sleep(for: .milliseconds(500))
+        }
+    }
+}
