@@ -18,9 +18,10 @@ BUILD ?= build
 ROOT := ../..
 GENERATED := $(ROOT)/Sources/CKeyValueProto
 
-override CPPFLAGS += -D_DEFAULT_SOURCE -Isrc -I$(GENERATED)/include $(shell $(PKG_CONFIG) --cflags libprotobuf-c)
+PACKAGES := libprotobuf-c openssl
+override CPPFLAGS += -D_DEFAULT_SOURCE -Isrc -I$(GENERATED)/include $(shell $(PKG_CONFIG) --cflags $(PACKAGES))
 override CFLAGS += -std=c11 -Wall -Wextra -Wpedantic -Werror -MMD -MP
-LDLIBS := $(shell $(PKG_CONFIG) --libs libprotobuf-c)
+LDLIBS := $(shell $(PKG_CONFIG) --libs $(PACKAGES))
 
 EXAMPLES := $(patsubst examples/%.c,$(BUILD)/%,$(wildcard examples/*.c))
 OBJECTS := $(patsubst src/%.c,$(BUILD)/%.o,$(wildcard src/*.c))
@@ -41,7 +42,7 @@ $(BUILD)/libshardkv.a: $(OBJECTS) $(STUBS)
 $(BUILD)/%.o: src/%.c | $(BUILD)
 	$(CC) $(CPPFLAGS) $(CFLAGS) -fvisibility=hidden -c -o $@ $<
 
-$(STUBS): $(GENERATED)/kv.pb-c.c | $(BUILD)
+$(BUILD)/%.pb-c.o: $(GENERATED)/%.pb-c.c | $(BUILD)
 	$(CC) $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
 
 $(BUILD)/%.o: tests/%.c | $(BUILD)
@@ -56,6 +57,9 @@ $(EXAMPLES): $(BUILD)/%: $(BUILD)/%.o $(BUILD)/libshardkv.a
 # The tests see the parts inside.
 $(BUILD)/%_test: $(BUILD)/%_test.o $(SUPPORT) $(OBJECTS) $(STUBS)
 	$(CC) $(CFLAGS) $(LDFLAGS) $(TEST_LDFLAGS) -pthread -o $@ $^ $(LDLIBS)
+
+# It also sends the requests of operators and of other servers.
+$(BUILD)/server_test: $(BUILD)/admin.pb-c.o $(BUILD)/peer.pb-c.o
 
 # Every allocation of the library passes through the test, which makes each of them fail in turn.
 $(BUILD)/memory_test: TEST_LDFLAGS = -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc
@@ -72,6 +76,7 @@ $(BUILD)/vectors.txt: tests/vectors.py $(ROOT)/proto/kv.proto $(wildcard $(ROOT)
 
 check: all $(TESTS) $(VECTORS)
 	@set -e; for test in $(TESTS); do $(RUNNER) $$test $(ROOT)/proto $(VECTORS); done
+	$(if $(SHARDKV_BINARY),EXAMPLES=$(BUILD) PYTHONPATH=$(ROOT)/Tests/Support python3 -B tests/cluster_test.py)
 
 check-sanitizers:
 	+$(MAKE) check BUILD=$(BUILD)/sanitizers LDFLAGS="-fsanitize=address,undefined" \

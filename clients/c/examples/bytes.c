@@ -1,4 +1,4 @@
-/* Keys and values of any bytes: bytes ADDRESS PORT set|get KEY_FILE
+/* Keys and values of any bytes: bytes set|get KEY_FILE
  * The key is what the file holds; the value comes from standard input, or goes to standard output. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -6,7 +6,7 @@
 
 #include "shardkv.h"
 
-static shardkv_connection *connection;
+static shardkv_client *client;
 
 /* All that a file holds. */
 static ProtobufCBinaryData contents(FILE *file) {
@@ -25,7 +25,7 @@ static ProtobufCBinaryData contents(FILE *file) {
 }
 
 static void fail(void) {
-    const shardkv_status *status = shardkv_last_status(connection);
+    const shardkv_status *status = shardkv_last_status(client);
     fprintf(stderr, "%s: %s\n", shardkv_code_name(status->code), status->message);
     exit(1);
 }
@@ -43,26 +43,31 @@ static void on_get(const Kv__GetResponse *response, void *data) {
 }
 
 int main(int count, char **arguments) {
-    if (count != 5) return 2;
-    FILE *file = fopen(arguments[4], "rb");
+    if (count != 3) return 2;
+    char error[256];
+    client = shardkv_open(NULL, error, sizeof(error));
+    if (client == NULL) {
+        fprintf(stderr, "%s\n", error);
+        exit(2);
+    }
+    FILE *file = fopen(arguments[2], "rb");
     if (file == NULL) return 2;
     ProtobufCBinaryData key = contents(file), value = {0};
     fclose(file);
-    connection = shardkv_connect(arguments[1], (uint16_t)atoi(arguments[2]));
-    shardkv_set_timeout(connection, 60000);
-    if (strcmp(arguments[3], "set") == 0) {
+    shardkv_set_timeout(client, 60000);
+    if (strcmp(arguments[1], "set") == 0) {
         value = contents(stdin);
         Kv__SetRequest request = KV__SET_REQUEST__INIT;
         request.key = key;
         request.value = value;
-        kv__kv__set(shardkv_service(connection), &request, on_set, NULL);
+        kv__kv__set(shardkv_service(client), &request, on_set, NULL);
     } else {
         Kv__GetRequest request = KV__GET_REQUEST__INIT;
         request.key = key;
-        kv__kv__get(shardkv_service(connection), &request, on_get, NULL);
+        kv__kv__get(shardkv_service(client), &request, on_get, NULL);
     }
-    shardkv_wait(connection);
-    shardkv_close(connection);
+    shardkv_wait(client);
+    shardkv_close(client);
     free(key.data);
     free(value.data);
 }

@@ -1,14 +1,15 @@
-/* Sets a key and gets it again: example ADDRESS PORT KEY VALUE */
+/* Sets a key and gets it again: example KEY VALUE
+ * SHARDKV_URL, SHARDKV_TLS_CA and SHARDKV_TOKEN say how to reach the cluster. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "shardkv.h"
 
-static shardkv_connection *connection;
+static shardkv_client *client;
 
 static void fail(void) {
-    const shardkv_status *status = shardkv_last_status(connection);
+    const shardkv_status *status = shardkv_last_status(client);
     fprintf(stderr, "%s: %s\n", shardkv_code_name(status->code), status->message);
     exit(1);
 }
@@ -26,18 +27,23 @@ static void on_get(const Kv__GetResponse *response, void *data) {
 }
 
 int main(int count, char **arguments) {
-    if (count != 5) return 2;
-    ProtobufCBinaryData key = {.len = strlen(arguments[3]), .data = (uint8_t *)arguments[3]};
+    if (count != 3) return 2;
+    char error[256];
+    client = shardkv_open(NULL, error, sizeof(error));
+    if (client == NULL) {
+        fprintf(stderr, "%s\n", error);
+        exit(2);
+    }
+    ProtobufCBinaryData key = {.len = strlen(arguments[1]), .data = (uint8_t *)arguments[1]};
     Kv__SetRequest set = KV__SET_REQUEST__INIT;
     set.key = key;
-    set.value = (ProtobufCBinaryData){.len = strlen(arguments[4]), .data = (uint8_t *)arguments[4]};
+    set.value = (ProtobufCBinaryData){.len = strlen(arguments[2]), .data = (uint8_t *)arguments[2]};
     Kv__GetRequest get = KV__GET_REQUEST__INIT;
     get.key = key;
 
-    connection = shardkv_connect(arguments[1], (uint16_t)atoi(arguments[2]));
-    kv__kv__set(shardkv_service(connection), &set, on_set, NULL);
-    shardkv_wait(connection);
-    kv__kv__get(shardkv_service(connection), &get, on_get, NULL);
-    shardkv_wait(connection);
-    shardkv_close(connection);
+    kv__kv__set(shardkv_service(client), &set, on_set, NULL);
+    shardkv_wait(client);
+    kv__kv__get(shardkv_service(client), &get, on_get, NULL);
+    shardkv_wait(client);
+    shardkv_close(client);
 }

@@ -11,6 +11,8 @@ enum { FRAME_HELLO = 1, FRAME_REQUEST = 2, FRAME_RESPONSE = 3, FRAME_CANCEL = 4,
 
 /* On a PING: this is the answer to one. */
 enum { FRAME_FLAG_ACKNOWLEDGEMENT = 1 };
+/* On a REQUEST: the node takes it to the right replica. */
+enum { FRAME_FLAG_ROUTED = 2 };
 
 static const uint8_t frame_preface[8] = {'S', 'h', 'a', 'r', 'd', 'K', 'V', 2};
 

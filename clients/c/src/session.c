@@ -12,7 +12,6 @@ static const size_t longest_payload = (size_t)1 << 30;
 bool session_init(session *self) {
     *self = (session){
         .timeout_ms = SHARDKV_DEFAULT_TIMEOUT_MS,
-        .max_payload = SHARDKV_DEFAULT_MAX_PAYLOAD,
         .next_deadline_ms = INT64_MAX,
         .status = {.message = ""},
     };
@@ -31,22 +30,14 @@ void session_free(session *self) {
     session_free_message(self->details);
 }
 
-static void run_closure(session *self, ProtobufCClosure closure, void *data, const ProtobufCMessage *response) {
-    bool is_nested = self->in_closure;
-    self->in_closure = true;
-    closure(response, data);
-    self->in_closure = is_nested;
-}
-
-void session_complete(session *self, call *ended, const ProtobufCMessage *response) {
-    run_closure(self, ended->closure, ended->closure_data, response);
+void session_complete(call *ended, const ProtobufCMessage *response) {
+    ended->closure(response, ended->closure_data);
     free(ended);
 }
 
 void session_set_status(session *self, shardkv_status status, Kv__Error *details) {
     session_free_message(self->details);
     self->details = details;
-    status.details = details;
     if (details != NULL) status.message = details->message;
     self->status = status;
 }
@@ -76,7 +67,7 @@ void session_deliver(session *self) {
         call *failed = self->failed.first;
         call_list_remove(&self->failed, failed);
         session_set_status(self, (shardkv_status){failed->code, failed->reason, .message = failed->message}, NULL);
-        session_complete(self, failed, NULL);
+        session_complete(failed, NULL);
     }
 }
 
@@ -84,11 +75,31 @@ size_t session_request_limit(const session *self) {
     return self->hello != NULL && self->hello->max_payload_bytes > 0 ? self->hello->max_payload_bytes : longest_payload;
 }
 
-static outgoing *make_request(call *begun, unsigned index, const ProtobufCMessage *request, size_t length) {
+uint16_t session_method_number(const char *name) {
+    /* kv.proto has the numbers in comments, which protoc-c drops. conformance_test.c compares them. */
+    static const char *const names[] = {
+        [0x00] = "Get",         [0x01] = "Set",     [0x02] = "Delete",       [0x03] = "GetShardContents",
+        [0x05] = "GetShardMap", [0x06] = "GetView", [0x08] = "Authenticate", [0x09] = "ReplicateSet",
+        [0x0b] = "Increment",   [0x0c] = "Touch",   [0x0d] = "Transact",     [0x0e] = "Lock",
+        [0x0f] = "Scan",        [0x10] = "Watch",
+    };
+    for (uint16_t number = 0; number < sizeof(names) / sizeof(*names); number++) {
+        if (names[number] != NULL && strcmp(names[number], name) == 0) return number;
+    }
+    return UINT16_MAX;
+}
+
+static outgoing *make_request(const session *self, call *begun, unsigned index, const ProtobufCMessage *request,
+                              size_t length) {
     outgoing *frame = outgoing_create(FRAME_HEADER_BYTES + length);
     if (frame == NULL) return NULL;
     frame_header header = {
-        .length = (uint32_t)length, .type = FRAME_REQUEST, .code = (uint16_t)index, .request_id = begun->id};
+        .length = (uint32_t)length,
+        .type = FRAME_REQUEST,
+        .flags = self->request_flags,
+        .code = session_method_number(kv__kv__descriptor.methods[index].name),
+        .request_id = begun->id,
+    };
     frame_write(frame->bytes, &header);
     protobuf_c_message_pack(request, frame->bytes + FRAME_HEADER_BYTES);
     frame->call = begun;
@@ -99,9 +110,6 @@ static outgoing *make_request(call *begun, unsigned index, const ProtobufCMessag
 static shardkv_status examine(const session *self, const ProtobufCMessage *request, size_t *length) {
     if (self->phase != SESSION_OPEN) {
         return (shardkv_status){SHARDKV_UNAVAILABLE, self->end_reason, .message = self->end_message};
-    }
-    if (!protobuf_c_message_check(request)) {
-        return (shardkv_status){SHARDKV_INVALID_ARGUMENT, .message = "the request is not a valid message"};
     }
     *length = protobuf_c_message_get_packed_size(request);
     if (*length > session_request_limit(self)) {
@@ -116,7 +124,7 @@ static shardkv_status examine(const session *self, const ProtobufCMessage *reque
 
 /* Puts the call among those that wait, and its request in the outbox. Returns false if memory is exhausted. */
 static bool enqueue(session *self, call *begun, unsigned index, const ProtobufCMessage *request, size_t length) {
-    begun->frame = make_request(begun, index, request, length);
+    begun->frame = make_request(self, begun, index, request, length);
     if (begun->frame == NULL) return false;
     if (!calls_insert(&self->calls, begun)) {
         free(begun->frame);
@@ -127,7 +135,7 @@ static bool enqueue(session *self, call *begun, unsigned index, const ProtobufCM
     return true;
 }
 
-void session_begin(session *self, unsigned index, const ProtobufCMessage *request, ProtobufCClosure closure, void *data,
+bool session_begin(session *self, unsigned index, const ProtobufCMessage *request, ProtobufCClosure closure, void *data,
                    int64_t now_ms) {
     call *begun = malloc(sizeof(call));
     if (begun != NULL) {
@@ -142,13 +150,14 @@ void session_begin(session *self, unsigned index, const ProtobufCMessage *reques
         shardkv_status refusal = examine(self, request, &length);
         if (refusal.code != SHARDKV_OK) {
             session_put_failed(self, begun, refusal.code, refusal.reason, refusal.message);
-            return;
+            return true;
         }
-        if (enqueue(self, begun, index, request, length)) return;
+        if (enqueue(self, begun, index, request, length)) return true;
         free(begun);
     }
     session_set_status(self, (shardkv_status){SHARDKV_RESOURCE_EXHAUSTED, .message = "memory is exhausted"}, NULL);
-    run_closure(self, closure, data, NULL);
+    closure(NULL, data);
+    return false;
 }
 
 void session_append_notice(session *self, uint8_t type, uint8_t flags, uint32_t id) {

@@ -38,15 +38,14 @@ typedef struct {
     size_t bytes_to_skip;
 
     Kv__Hello *hello;
-    uint32_t max_payload;
+    /* These two apply to the calls that begin from now on. */
+    uint8_t request_flags;
     uint32_t timeout_ms;
     /* No call's deadline is earlier. */
     int64_t next_deadline_ms;
 
     shardkv_status status;
     Kv__Error *details;
-    /* A closure is running. */
-    bool in_closure;
 } session;
 
 /* Returns false if memory is exhausted; `session_free` is due all the same. */
@@ -54,9 +53,12 @@ bool session_init(session *self);
 /* Frees it; no call may be left. */
 void session_free(session *self);
 
+/* The number in a frame of the method of kv.Kv with this name; UINT16_MAX if the native port lacks it. */
+uint16_t session_method_number(const char *name);
+
 /* Begins a call of method `index` of kv.Kv. One that fails at once waits for `session_deliver`; only where memory is
- * exhausted its closure runs within. */
-void session_begin(session *self, unsigned index, const ProtobufCMessage *request, ProtobufCClosure closure, void *data,
+ * exhausted its closure runs within, and the result is false. */
+bool session_begin(session *self, unsigned index, const ProtobufCMessage *request, ProtobufCClosure closure, void *data,
                    int64_t now_ms);
 bool session_cancel(session *self, uint32_t id);
 /* Fails the calls whose time is up. */

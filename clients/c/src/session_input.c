@@ -13,6 +13,8 @@ enum {
     ROOM_BYTES = 16 << 10,
     /* The longest payload before the HELLO tells the server's limit. */
     MAX_PAYLOAD_BEFORE_HELLO = 64 << 10,
+    /* The longest one afterwards, whatever the server announces. */
+    MAX_PAYLOAD = 128 << 20,
     /* A server that sends more PINGs than this without taking the answers is broken. */
     MAX_PINGS = 1024
 };
@@ -39,7 +41,7 @@ uint8_t *session_room(session *self, size_t *size) {
 static size_t response_limit(const session *self) {
     if (self->hello == NULL) return MAX_PAYLOAD_BEFORE_HELLO;
     size_t announced = session_request_limit(self);
-    return announced < self->max_payload ? announced : self->max_payload;
+    return announced < MAX_PAYLOAD ? announced : MAX_PAYLOAD;
 }
 
 static void receive_hello(session *self, const uint8_t *payload, size_t length) {
@@ -92,7 +94,9 @@ static shardkv_reason known_reason(unsigned number) {
     case SHARDKV_REASON_OVERLOADED:
     case SHARDKV_REASON_STALE_PAGE:
     case SHARDKV_REASON_REFUSED:
-    case SHARDKV_REASON_STRANGER: return (shardkv_reason)number;
+    case SHARDKV_REASON_STRANGER:
+    case SHARDKV_REASON_WRONG_CLOCK:
+    case SHARDKV_REASON_ID_REUSED: return (shardkv_reason)number;
     default: return SHARDKV_REASON_NONE;
     }
 }
@@ -104,7 +108,6 @@ static void receive_response(session *self, const frame_header *header, const ui
         .code = code <= SHARDKV_UNAUTHENTICATED ? (shardkv_code)code : SHARDKV_UNKNOWN,
         .reason = known_reason(header->code >> 8),
         .message = "",
-        .load = (uint16_t)header->auxiliary,
         .retry_after_ms = (uint16_t)(header->auxiliary >> 16),
     };
     ProtobufCMessage *response = NULL;
@@ -120,7 +123,7 @@ static void receive_response(session *self, const frame_header *header, const ui
         error = (Kv__Error *)decode(&kv__error__descriptor, payload, header->length);
     }
     session_set_status(self, status, error);
-    session_complete(self, answered, response);
+    session_complete(answered, response);
     session_free_message(response);
     session_end_if_drained(self);
 }

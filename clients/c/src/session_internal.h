@@ -14,7 +14,7 @@ size_t session_request_limit(const session *self);
 /* Sets what closures read, and forgets what the last one read. Takes over `details`. */
 void session_set_status(session *self, shardkv_status status, Kv__Error *details);
 /* The call has ended: its closure runs. */
-void session_complete(session *self, call *ended, const ProtobufCMessage *response);
+void session_complete(call *ended, const ProtobufCMessage *response);
 /* Puts a call whose id is in no table any more among those that have failed. */
 void session_put_failed(session *self, call *failed, shardkv_code code, shardkv_reason reason, const char *message);
 /* Ends a call without an answer, and takes its request back if nothing of it has left. */

@@ -1,20 +1,21 @@
-/* ShardKV's client for C: the stubs that protoc-c generates, over a connection to one server.
+/* ShardKV's client for C: the stubs that protoc-c generates, connected to a cluster.
  *
- *     shardkv_connection *connection = shardkv_connect("127.0.0.1", 9001);
- *     kv__kv__get(shardkv_service(connection), &request, on_reply, &data);    begins a call, returns at once
- *     shardkv_wait(connection);                                               runs closures until all calls ended
+ *     shardkv_client *client = shardkv_open(NULL, error, sizeof(error));     reads SHARDKV_URL and the other variables
+ *     kv__kv__get(shardkv_service(client), &request, on_reply, &data);       begins a call, returns at once
+ *     shardkv_wait(client);                                                  runs closures until all calls ended
  *
  * THE CLOSURE of every call runs exactly once: with the response, or with NULL if the call failed. What happened is
- * then in `shardkv_last_status(connection)`. The response and the status hold until the closure returns; after
+ * then in `shardkv_last_status(client)`. The response and the status hold until the closure returns; after
  * `shardkv_wait` the status of the call that ended last is still there. A closure may begin and cancel calls; it must
- * not call shardkv_wait, shardkv_on_…, or shardkv_close. Closures run within those, never within a stub (but see
- * `shardkv_service`).
+ * not call shardkv_wait, shardkv_process or shardkv_close. Closures run within those, never within a stub (but see
+ * `shardkv_service`). Concurrent calls take effect in any order.
  *
- * THREADS: a connection belongs to one thread at a time; the library has no other state, so connections are
- * independent of each other. Nothing here locks, and nothing here raises SIGPIPE.
+ * RETRIES: the client talks to one node, which routes each request. If that node fails, the client moves to the next
+ * address, and retries its calls until their timeout. It gives each write a request_id unless the write has an id, so
+ * a write takes effect once. A failed write may have taken effect only if its code is SHARDKV_UNKNOWN.
  *
- * A CONNECTION IS ONE TCP CONNECTION: once it has ended (`shardkv_is_open` is false) it stays so, and its calls fail
- * with UNAVAILABLE. Make a new one to try again. Requests that are begun before the connection stands wait for it.
+ * THREADS: a client belongs to one thread at a time; the library has no other state, so clients are independent of
+ * each other. Nothing here locks, and nothing here raises SIGPIPE.
  */
 #ifndef SHARDKV_H
 #define SHARDKV_H
@@ -30,7 +31,7 @@ extern "C" {
 #endif
 #pragma GCC visibility push(default)
 
-typedef struct shardkv_connection shardkv_connection;
+typedef struct shardkv_client shardkv_client;
 
 /* The canonical gRPC status codes. */
 typedef enum {
@@ -58,10 +59,10 @@ typedef enum {
     SHARDKV_REASON_NONE = 0,
     SHARDKV_REASON_WRONG_VIEW = 1,
     SHARDKV_REASON_NOT_READY = 2,
-    /* The shard does not accept the write's call id. The status's details have its clock and its floor. */
+    /* The shard may have forgotten the write's id: all its replicas restarted, or this machine's clock is behind. */
     SHARDKV_REASON_TOO_OLD = 3,
-    /* The call failed after its request began to leave, so it may have been executed. Made by this library, and by servers
-     * for a write whose outcome they can't find out. */
+    /* The call failed after its request began to leave, so it may have been executed. Made by this library, and by
+     * servers for a write whose outcome they can't find out. */
     SHARDKV_REASON_INDETERMINATE = 5,
     SHARDKV_REASON_NOT_HOSTED = 6,
     SHARDKV_REASON_MEMORY_FULL = 8,
@@ -72,7 +73,11 @@ typedef enum {
     /* No process listens at the node's address. Made by clients. */
     SHARDKV_REASON_REFUSED = 13,
     /* The address leads to another node, or to another cluster. Made by clients. */
-    SHARDKV_REASON_STRANGER = 14
+    SHARDKV_REASON_STRANGER = 14,
+    /* This machine's clock is ahead of the cluster's. */
+    SHARDKV_REASON_WRONG_CLOCK = 15,
+    /* Another request had the same id. */
+    SHARDKV_REASON_ID_REUSED = 16
 } shardkv_reason;
 
 /* How a call ended. Numbers that this release does not know became UNKNOWN and NONE. */
@@ -81,80 +86,80 @@ typedef struct {
     shardkv_reason reason;
     /* For people; never NULL, may be empty. */
     const char *message;
-    /* How many requests the server answered before this one in its pass; 0 = none, or unknown. */
-    uint16_t load;
     /* Wait as long before asking the same server for the same again; 0 = it said nothing. */
     uint16_t retry_after_ms;
-    /* What else the server told: its clock, and the shard's newest view. NULL = nothing, or no server made this error. */
-    const Kv__Error *details;
 } shardkv_status;
 
 /* "INVALID_ARGUMENT"; "UNKNOWN" for a number that is no code. */
 const char *shardkv_code_name(shardkv_code code);
 
-/* Calls and bytes that may wait on one connection; a call beyond them fails with RESOURCE_EXHAUSTED. */
+/* Calls and bytes that may wait on one client; a call beyond them fails with RESOURCE_EXHAUSTED. */
 #define SHARDKV_MAX_CALLS 65536
 #define SHARDKV_MAX_QUEUED_BYTES ((size_t)256 << 20)
 
-/* How long calls may take unless `shardkv_set_timeout` says otherwise: longer than a shard needs to get another primary. */
+/* How long calls may take unless `shardkv_set_timeout` says otherwise: longer than a failover. */
 #define SHARDKV_DEFAULT_TIMEOUT_MS 3000
-/* The longest payload that is accepted unless `shardkv_set_max_payload` says otherwise. */
-#define SHARDKV_DEFAULT_MAX_PAYLOAD ((uint32_t)128 << 20)
 
-/* Begins to connect. A numeric address does not block; the look-up of a name does. NULL only if memory is exhausted:
- * what else goes wrong is reported by the calls. */
-shardkv_connection *shardkv_connect(const char *address, uint16_t port);
+/* A field that is NULL takes the value of its environment variable. An empty text means none. */
+typedef struct {
+    /* SHARDKV_URL: "shardkv://HOST:PORT,HOST:PORT,…" with some nodes; by default shardkv://127.0.0.1:9000. */
+    const char *url;
+    /* SHARDKV_TOKEN: as `shardkv token` printed it. */
+    const char *token;
+    /* SHARDKV_TLS_CA: the PEM file of the cluster's CA. It turns TLS on. */
+    const char *tls_ca;
+    /* SHARDKV_TLS_CERTIFICATE and SHARDKV_TLS_KEY: the PEM files of a client certificate. */
+    const char *tls_certificate;
+    const char *tls_key;
+} shardkv_options;
 
-/* Ends the connection and frees it. Closures of calls under way run first, with CANCELLED. NULL is ignored. */
-void shardkv_close(shardkv_connection *connection);
+/* Makes a client, which connects at its first call. `options` may be NULL, and is not needed afterwards. Returns NULL
+ * for a malformed URL, an unusable file or exhausted memory, and writes a message of at most `error_size` bytes. */
+shardkv_client *shardkv_open(const shardkv_options *options, char *error, size_t error_size);
 
-/* What to pass to the stubs `kv__kv__…`. It belongs to the connection. The request may be freed when the stub returns.
- * Only if memory is exhausted, the closure runs within the stub. */
-ProtobufCService *shardkv_service(shardkv_connection *connection);
+/* Cancels the calls under way, runs their closures, and frees the client. NULL is ignored. */
+void shardkv_close(shardkv_client *client);
 
-/* How long each call may take that is begun from now on; 0 = for ever. A call that ran out of time ends with
- * DEADLINE_EXCEEDED. */
-void shardkv_set_timeout(shardkv_connection *connection, uint32_t milliseconds);
+/* What to pass to the stubs `kv__kv__…`. It belongs to the client. The request may be freed when the stub returns.
+ * Only if memory is exhausted, the closure runs within the stub. WatchStream, ReplicateSet and Authenticate fail with
+ * UNIMPLEMENTED. */
+ProtobufCService *shardkv_service(shardkv_client *client);
 
-/* The longest payload to accept from the server; a longer one ends the connection. The server's own limit holds too. */
-void shardkv_set_max_payload(shardkv_connection *connection, uint32_t bytes);
+/* How long each call may take that is begun from now on, with all its attempts; 0 = for ever. The wait_ms of a Lock or
+ * a Watch is added. A call that runs out of time ends with the last error other than a timeout, if it had one. */
+void shardkv_set_timeout(shardkv_client *client, uint32_t milliseconds);
+
+/* How long the first attempt of such a call may take, beside its wait_ms; 1,000 by default, and at least 1. The time
+ * doubles after every second timeout. Raise it for very large values. */
+void shardkv_set_attempt_timeout(shardkv_client *client, uint32_t milliseconds);
 
 /* The number of the call that was begun last. Numbers come again after 2^32 calls. */
-uint32_t shardkv_last_call(const shardkv_connection *connection);
+uint32_t shardkv_last_call(const shardkv_client *client);
 
-/* Gives up a call: its closure will run with CANCELLED. Returns false if it has ended already. */
-bool shardkv_cancel(shardkv_connection *connection, uint32_t call);
+/* Gives up a call: its closure will run with CANCELLED, or UNKNOWN for a write that was sent. Returns false if the
+ * call has ended already. */
+bool shardkv_cancel(shardkv_client *client, uint32_t call);
 
 /* How the call ended whose closure runs, or ran last. */
-const shardkv_status *shardkv_last_status(const shardkv_connection *connection);
+const shardkv_status *shardkv_last_status(const shardkv_client *client);
 
 /* Calls whose closures have not run yet. */
-size_t shardkv_pending(const shardkv_connection *connection);
+size_t shardkv_pending(const shardkv_client *client);
 
-/* New calls may succeed: the connection stands or is being made, and the server takes requests. */
-bool shardkv_is_open(const shardkv_connection *connection);
+/* What the current node said about itself; NULL until it has. Valid until shardkv_wait or shardkv_process. */
+const Kv__Hello *shardkv_hello(const shardkv_client *client);
 
-/* What the server said about itself; NULL until it has. */
-const Kv__Hello *shardkv_hello(const shardkv_connection *connection);
+/* BLOCKING USE: runs the client until no call is under way. */
+void shardkv_wait(shardkv_client *client);
 
-/* BLOCKING USE: runs the connection until no call is under way. */
-void shardkv_wait(shardkv_connection *connection);
-
-/* POLL-DRIVEN USE, in an event loop of the caller's: before each poll ask for the descriptor (it may change while the
- * connection is made; -1 = none), the events to wait for (POLLIN, POLLOUT of poll.h) and for how long at most (-1 =
- * for ever). Afterwards call on_readable for POLLIN, on_writable for POLLOUT, both for POLLERR or POLLHUP, and
- * on_timeout when the time is up. Events are level-triggered; calls that were not due do nothing. */
-int shardkv_fd(const shardkv_connection *connection);
-short shardkv_events(const shardkv_connection *connection);
-int shardkv_timeout_ms(const shardkv_connection *connection);
-void shardkv_on_readable(shardkv_connection *connection);
-void shardkv_on_writable(shardkv_connection *connection);
-void shardkv_on_timeout(shardkv_connection *connection);
-
-/* The 32-bit FNV-1 hash of a key, and the shard (1…shard_count) that it belongs to; shard_count must not be 0.
- * hash_tags is the map's hashTags: with it, a key that has a {tag} belongs to the shard of that tag. */
-uint32_t shardkv_hash(const void *key, size_t length);
-uint32_t shardkv_shard(const void *key, size_t length, uint32_t shard_count, bool hash_tags);
+/* POLL-DRIVEN USE, in an event loop of the caller's: before each poll ask for the descriptor (-1 = none), the events to
+ * wait for (POLLIN, POLLOUT of poll.h) and for how long at most (-1 = for ever). Afterwards call shardkv_process, which
+ * blocks only to resolve a host name. Events are level-triggered. A new connection may get the number of the old
+ * descriptor, so with epoll register it anew each time. */
+int shardkv_fd(const shardkv_client *client);
+short shardkv_events(const shardkv_client *client);
+int shardkv_timeout_ms(const shardkv_client *client);
+void shardkv_process(shardkv_client *client);
 
 #pragma GCC visibility pop
 #ifdef __cplusplus

@@ -23,7 +23,6 @@ static const ProtobufCMessageDescriptor *find_message(const char *name) {
         if (strcmp(others[index]->short_name, name) == 0) return others[index];
     }
     const ProtobufCMessageDescriptor *found = find_in_service(&kv__kv__descriptor, name);
-    if (found == NULL) found = find_in_service(&kv__peer__descriptor, name);
     if (found == NULL) fprintf(stderr, "no message %s\n", name);
     CHECK(found != NULL);
     return found;
@@ -216,8 +215,7 @@ static void check_status(char **words) {
     play(words[1], words[2], &client, &result);
     CHECK(result.runs == 1);
     CHECK(result.status.code == strtoul(words[3], NULL, 10) && result.status.reason == strtoul(words[4], NULL, 10));
-    CHECK(result.status.load == strtoul(words[5], NULL, 10));
-    CHECK(result.status.retry_after_ms == strtoul(words[6], NULL, 10));
+    CHECK(result.status.retry_after_ms == strtoul(words[5], NULL, 10));
     finish(&client);
 }
 
@@ -229,20 +227,7 @@ static void check_skipped(char **words) {
     finish(&client);
 }
 
-static void check_key(char **words) {
-    buffer key = from_hexadecimal(words[1]);
-    CHECK(shardkv_hash(key.bytes, key.count) == strtoul(words[2], NULL, 10));
-    uint32_t shard_count = (uint32_t)strtoul(words[3], NULL, 10);
-    CHECK(shardkv_shard(key.bytes, key.count, shard_count, false) == strtoul(words[4], NULL, 10));
-    buffer_free(&key);
-}
-
-static void check_tagged(char **words) {
-    buffer key = from_hexadecimal(words[1]);
-    uint32_t shard_count = (uint32_t)strtoul(words[2], NULL, 10);
-    CHECK(shardkv_shard(key.bytes, key.count, shard_count, true) == strtoul(words[3], NULL, 10));
-    buffer_free(&key);
-}
+static void check_method(char **words) { CHECK(session_method_number(words[1]) == strtoul(words[2], NULL, 10)); }
 
 static const char *vectors;
 
@@ -252,9 +237,8 @@ static void all_vectors_hold(void) {
         int count;
         void (*check)(char **words);
     } kinds[] = {
-        {"header", 8, check_header}, {"status", 7, check_status},   {"message", 5, check_message},
-        {"key", 5, check_key},       {"skipped", 2, check_skipped}, {"malformed", 3, check_malformed},
-        {"tagged", 4, check_tagged},
+        {"header", 8, check_header}, {"status", 6, check_status},   {"message", 5, check_message},
+        {"method", 3, check_method}, {"skipped", 2, check_skipped}, {"malformed", 3, check_malformed},
     };
     enum { KINDS = sizeof(kinds) / sizeof(*kinds) };
     int counts[KINDS] = {0};

@@ -29,15 +29,12 @@ static buffer honest_stream(void) {
     contents.values = records;
     contents.next_page_token = record.key;
     append_message(&stream, (frame_header){.type = FRAME_RESPONSE, .request_id = 3}, &contents);
-    Kv__ShardStatus shard = KV__SHARD_STATUS__INIT, *shards[] = {&shard, &shard};
-    shard.source = "n2";
-    shard.n_awaited = 2;
-    shard.awaited = (char *[]){"n3", "n4"};
-    Kv__GetStatusResponse status = KV__GET_STATUS_RESPONSE__INIT;
-    status.node = "n1";
-    status.n_shards = 2;
-    status.shards = shards;
-    append_message(&stream, (frame_header){.type = FRAME_RESPONSE, .request_id = 4}, &status);
+    Kv__WriteResponse part = KV__WRITE_RESPONSE__INIT, written = KV__WRITE_RESPONSE__INIT, *parts[] = {&part, &part};
+    part.value = record.key;
+    part.counter = -7;
+    written.n_results = 2;
+    written.results = parts;
+    append_message(&stream, (frame_header){.type = FRAME_RESPONSE, .request_id = 4}, &written);
     Kv__Member member = KV__MEMBER__INIT, *members[] = {&member, &member};
     member.node = member.address = "127.0.0.1";
     Kv__View view = KV__VIEW__INIT;
@@ -86,7 +83,7 @@ static int play(const buffer *stream) {
     const ProtobufCMessage *requests[CALLS] = {
         &get.base, &(Kv__SetRequest)KV__SET_REQUEST__INIT.base,
         &(Kv__GetShardContentsRequest)KV__GET_SHARD_CONTENTS_REQUEST__INIT.base,
-        &(Kv__GetStatusRequest)KV__GET_STATUS_REQUEST__INIT.base, &get.base, &get.base};
+        &(Kv__IncrementRequest)KV__INCREMENT_REQUEST__INIT.base, &get.base, &get.base};
     static const unsigned methods[CALLS] = {0, 1, 3, 4, 0, 0};
     for (int index = 0; index < CALLS; index++) {
         results[index] = (outcome){.source = &client.status};

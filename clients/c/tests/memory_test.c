@@ -68,8 +68,27 @@ static void every_allocation_may_fail(void) {
     buffer_free(&stream);
 }
 
+static void every_allocation_of_a_client_may_fail(void) {
+    long allocations = 0;
+    do {
+        has_failed_once = false;
+        until_failure = allocations++;
+        shardkv_client *client = shardkv_open(&(shardkv_options){"shardkv://127.0.0.1:1", "t", "", "", ""}, NULL, 0);
+        if (client == NULL) continue;
+        int runs = 0;
+        Kv__SetRequest request = KV__SET_REQUEST__INIT;
+        kv__kv__set(shardkv_service(client), &request, (Kv__SetResponse_Closure)count_run, &runs);
+        shardkv_process(client);
+        shardkv_close(client);
+        CHECK(runs == 1);
+    } while (has_failed_once);
+    until_failure = -1;
+    CHECK(allocations > 8);
+}
+
 int main(int count, char **arguments) {
     (void)count;
     RUN(every_allocation_may_fail);
+    RUN(every_allocation_of_a_client_may_fail);
     tests_passed(arguments[0]);
 }

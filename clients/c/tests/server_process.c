@@ -12,7 +12,6 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "support.h"
@@ -38,18 +37,13 @@ static void write_map(const server_process *self) {
 }
 
 static void await_serving(const server_process *self) {
-    for (int attempt = 0; attempt < 1000; attempt++) {
-        CHECK(server_is_alive(self));
-        shardkv_connection *connection = shardkv_connect("127.0.0.1", self->port);
-        outcome result = {.source = shardkv_last_status(connection)};
-        Kv__GetRequest request = get_request("is it there?");
-        kv__kv__get(shardkv_service(connection), &request, record_get, &result);
-        shardkv_wait(connection);
-        shardkv_close(connection);
-        if (result.has_response) return;
-        nanosleep(&(struct timespec){.tv_nsec = 20000000}, NULL);
-    }
-    CHECK(!"the server serves");
+    shardkv_client *client = open_client(self->port);
+    outcome result = {.source = shardkv_last_status(client)};
+    Kv__GetRequest request = get_request("is it there?");
+    kv__kv__get(shardkv_service(client), &request, record_get, &result);
+    shardkv_wait(client);
+    shardkv_close(client);
+    CHECK(result.has_response);
 }
 
 server_process server_start(const char *binary) {

@@ -8,43 +8,40 @@
 #include <sys/time.h>
 #include <unistd.h>
 
+#include "admin.pb-c.h"
+#include "peer.pb-c.h"
 #include "server_process.h"
 #include "support.h"
 
 static server_process server;
-static shardkv_connection *connection;
-
-static void connect_to_server(void) {
-    connection = shardkv_connect("127.0.0.1", server.port);
-    shardkv_set_timeout(connection, 60000);
-}
+static shardkv_client *client;
 
 static outcome set_now(ProtobufCBinaryData key, ProtobufCBinaryData value, int64_t ttl_ms) {
-    outcome result = {.source = shardkv_last_status(connection)};
+    outcome result = {.source = shardkv_last_status(client)};
     Kv__SetRequest request = KV__SET_REQUEST__INIT;
     request.key = key;
     request.value = value;
     request.ttl_ms = ttl_ms;
-    kv__kv__set(shardkv_service(connection), &request, (Kv__SetResponse_Closure)record, &result);
-    shardkv_wait(connection);
+    kv__kv__set(shardkv_service(client), &request, (Kv__SetResponse_Closure)record, &result);
+    shardkv_wait(client);
     return result;
 }
 
 static outcome get_now(ProtobufCBinaryData key) {
-    outcome result = {.source = shardkv_last_status(connection)};
+    outcome result = {.source = shardkv_last_status(client)};
     Kv__GetRequest request = KV__GET_REQUEST__INIT;
     request.key = key;
-    kv__kv__get(shardkv_service(connection), &request, record_get, &result);
-    shardkv_wait(connection);
+    kv__kv__get(shardkv_service(client), &request, record_get, &result);
+    shardkv_wait(client);
     return result;
 }
 
 static outcome delete_now(ProtobufCBinaryData key) {
-    outcome result = {.source = shardkv_last_status(connection)};
+    outcome result = {.source = shardkv_last_status(client)};
     Kv__DeleteRequest request = KV__DELETE_REQUEST__INIT;
     request.key = key;
-    kv__kv__delete(shardkv_service(connection), &request, (Kv__DeleteResponse_Closure)record, &result);
-    shardkv_wait(connection);
+    kv__kv__delete(shardkv_service(client), &request, (Kv__DeleteResponse_Closure)record, &result);
+    shardkv_wait(client);
     return result;
 }
 
@@ -75,7 +72,7 @@ static void the_server_explains_what_it_refuses(void) {
     CHECK(has_failed(&empty, SHARDKV_INVALID_ARGUMENT, SHARDKV_REASON_NONE) && strstr(empty.message, "empty") != NULL);
     outcome negative = set_now(get_request("k").key, get_request("v").key, -1);
     CHECK(has_failed(&negative, SHARDKV_INVALID_ARGUMENT, SHARDKV_REASON_NONE));
-    const Kv__Hello *hello = shardkv_hello(connection);
+    const Kv__Hello *hello = shardkv_hello(client);
     CHECK(hello != NULL && strcmp(hello->node, "n1") == 0 && hello->protocol_version == 2);
     Kv__SetRequest request = KV__SET_REQUEST__INIT;
     request.value = (ProtobufCBinaryData){.len = hello->max_payload_bytes, .data = calloc(hello->max_payload_bytes, 1)};
@@ -85,21 +82,38 @@ static void the_server_explains_what_it_refuses(void) {
 }
 
 static void a_call_takes_effect_once(void) {
-    Kv__CallId call_id = KV__CALL_ID__INIT;
-    call_id.client = 7;
-    call_id.began_ms = shardkv_hello(connection)->server_time_ms;
+    char id[40];
+    snprintf(id, sizeof(id), "%012llx0123456789abcdef0123", (unsigned long long)shardkv_hello(client)->server_time_ms);
     Kv__SetRequest request = KV__SET_REQUEST__INIT;
     request.key = request.value = get_request("once").key;
-    request.call = &call_id;
+    request.request_id = id;
     for (int attempt = 0; attempt < 2; attempt++) {
-        outcome set = {.source = shardkv_last_status(connection)};
-        kv__kv__set(shardkv_service(connection), &request, (Kv__SetResponse_Closure)record, &set);
-        shardkv_wait(connection);
+        outcome set = {.source = shardkv_last_status(client)};
+        kv__kv__set(shardkv_service(client), &request, (Kv__SetResponse_Closure)record, &set);
+        shardkv_wait(client);
         outcome get = get_now(request.key);
         CHECK(set.has_response && get.has_response && get.was_found == (attempt == 0));
         outcome_free(&get);
         CHECK(delete_now(request.key).has_response);
     }
+}
+
+static void keep_cursor(const Kv__WatchResponse *response, void *data) {
+    CHECK(response != NULL);
+    buffer_append(data, response->cursor.data, response->cursor.len);
+}
+
+static void an_idle_watch_is_answered(void) {
+    buffer cursor = {0};
+    Kv__WatchRequest request = KV__WATCH_REQUEST__INIT;
+    request.key = get_request("quiet").key;
+    kv__kv__watch(shardkv_service(client), &request, keep_cursor, &cursor);
+    shardkv_wait(client);
+    request.cursor = (ProtobufCBinaryData){.len = cursor.count, .data = cursor.bytes};
+    request.wait_ms = 50;
+    kv__kv__watch(shardkv_service(client), &request, keep_cursor, &cursor);
+    shardkv_wait(client);
+    buffer_free(&cursor);
 }
 
 static void many_calls_share_the_connection(void) {
@@ -108,14 +122,17 @@ static void many_calls_share_the_connection(void) {
     static char keys[COUNT][16];
     for (int index = 0; index < COUNT; index++) {
         snprintf(keys[index], sizeof(keys[index]), "key%d", index);
-        results[index] = (outcome){.source = shardkv_last_status(connection)};
+        results[index] = (outcome){.source = shardkv_last_status(client)};
         Kv__SetRequest set = KV__SET_REQUEST__INIT;
         set.key = set.value = get_request(keys[index]).key;
-        kv__kv__set(shardkv_service(connection), &set, (Kv__SetResponse_Closure)record, &results[index]);
-        Kv__GetRequest get = get_request(keys[index]);
-        kv__kv__get(shardkv_service(connection), &get, record_get, &results[index]);
+        kv__kv__set(shardkv_service(client), &set, (Kv__SetResponse_Closure)record, &results[index]);
     }
-    shardkv_wait(connection);
+    shardkv_wait(client);
+    for (int index = 0; index < COUNT; index++) {
+        Kv__GetRequest get = get_request(keys[index]);
+        kv__kv__get(shardkv_service(client), &get, record_get, &results[index]);
+    }
+    shardkv_wait(client);
     for (int index = 0; index < COUNT; index++) {
         CHECK(results[index].runs == 2 && results[index].value.count == strlen(keys[index]));
         CHECK(memcmp(results[index].value.bytes, keys[index], results[index].value.count) == 0);
@@ -137,19 +154,7 @@ static void count_records(const Kv__GetShardContentsResponse *response, void *da
     buffer_append(&self->token, response->next_page_token.data, response->next_page_token.len);
 }
 
-static void check_status(const Kv__GetStatusResponse *response, void *data) {
-    CHECK(response != NULL && strcmp(response->node, "n1") == 0 && response->n_shards == 2);
-    for (size_t index = 0; index < response->n_shards; index++) {
-        CHECK(response->shards[index]->state == KV__SHARD_STATE__SERVING);
-        *(uint64_t *)data += response->shards[index]->keys;
-    }
-}
-
 static void contents_come_in_pages(void) {
-    uint64_t keys = 0;
-    Kv__GetStatusRequest status = KV__GET_STATUS_REQUEST__INIT;
-    kv__kv__get_status(shardkv_service(connection), &status, check_status, &keys);
-    shardkv_wait(connection);
     pages found = {0};
     size_t page_count = 0;
     for (int shard = 1; shard <= 2; shard++) {
@@ -158,12 +163,12 @@ static void contents_come_in_pages(void) {
             request.shard = shard;
             request.max_page_bytes = 1000;
             request.page_token = (ProtobufCBinaryData){.len = found.token.count, .data = found.token.bytes};
-            kv__kv__get_shard_contents(shardkv_service(connection), &request, count_records, &found);
-            shardkv_wait(connection);
+            kv__kv__get_shard_contents(shardkv_service(client), &request, count_records, &found);
+            shardkv_wait(client);
             page_count++;
         } while (found.token.count > 0);
     }
-    CHECK(keys == 2000 && found.records == keys && page_count > 10);
+    CHECK(found.records == 2000 && page_count > 10);
     buffer_free(&found.token);
 }
 
@@ -284,9 +289,9 @@ static void hostile_clients_do_no_harm(void) {
 
 static void a_server_that_stops_says_so(void) {
     CHECK(server_stop(&server));
+    shardkv_set_timeout(client, 1000);
     outcome result = get_now(get_request("healthy").key);
     CHECK(result.runs == 1 && result.status.code == SHARDKV_UNAVAILABLE);
-    CHECK(!shardkv_is_open(connection));
 }
 
 int main(int count, char **arguments) {
@@ -297,14 +302,15 @@ int main(int count, char **arguments) {
         return 0;
     }
     server = server_start(binary);
-    connect_to_server();
+    client = open_client(server.port);
     RUN(values_of_any_size_and_bytes_come_back);
     RUN(the_server_explains_what_it_refuses);
     RUN(a_call_takes_effect_once);
+    RUN(an_idle_watch_is_answered);
     RUN(many_calls_share_the_connection);
     RUN(contents_come_in_pages);
     RUN(hostile_clients_do_no_harm);
     RUN(a_server_that_stops_says_so);
-    shardkv_close(connection);
+    shardkv_close(client);
     tests_passed(arguments[0]);
 }

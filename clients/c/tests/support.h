@@ -47,12 +47,12 @@ void append_error(buffer *self, uint8_t type, uint32_t id, shardkv_code code, sh
 
 /* What became of a call. */
 typedef struct {
-    /* Of the connection or session that the call is begun on. */
+    /* Of the client or session that the call is begun on. */
     const shardkv_status *source;
     int runs;
     /* Copied when the closure ran; `message` is cut. */
     shardkv_status status;
-    char message[64];
+    char message[256];
     bool has_response;
     bool was_found;
     buffer value;
@@ -68,5 +68,8 @@ bool has_value(const outcome *self, const char *value);
 bool has_failed(const outcome *self, shardkv_code code, shardkv_reason reason);
 
 Kv__GetRequest get_request(const char *key);
+
+/* A client of this port of 127.0.0.1 that ignores the environment, and whose calls may take a minute. */
+shardkv_client *open_client(uint16_t port);
 
 #endif

@@ -3,16 +3,15 @@
     python3 tests/vectors.py PROTO_DIRECTORY
 
     header HEX LENGTH TYPE FLAGS CODE REQUEST_ID AUXILIARY
-    status HEX METHOD CODE REASON LOAD RETRY_AFTER
+    status HEX METHOD CODE REASON RETRY_AFTER
                                                   the whole frame; the call that it answers, of kv.Kv; numbers
     message TYPE HEX FIELDS ENCODES               ENCODES: 1 = the fields encode to these bytes
     malformed TYPE HEX
     skipped HEX                                   the whole frame
-    key HEX HASH SHARD_COUNT SHARD
-    tagged HEX SHARD_COUNT SHARD                  in a map with hashTags
+    method NAME NUMBER                            of kv.Kv
 
 "-" stands for no bytes. FIELDS has no spaces: {name=value,...}, names in ascending order, defaults left out; bytes and
-text in hexadecimal digits, lists as [value,...].
+text in hexadecimal digits, lists as [value,...]. Only the messages of kv.proto are included.
 """
 
 import json
@@ -72,15 +71,13 @@ for frame in frames["frames"] + frames["tolerated"]:
     service, method = frame.get("method", "kv.Kv.Get").rsplit(".", 1)
     if frame.get("frame", "RESPONSE") == "RESPONSE" and "status" in frame and service == "kv.Kv":
         status = codes[frame["status"]], reasons[frame["reason"]]
-        print("status", encoded, method, *status, frame.get("load", 0), frame.get("retry_after_ms", 0))
-    if "message" in frame:
-        print("message", frame["message"], payload, canonical(frame["fields"], frame["message"].rsplit(".", 1)[-1]), int("header" in frame))
+        print("status", encoded, method, *status, frame.get("retry_after_ms", 0))
+    if frame.get("message") in types:
+        fields = canonical(frame["fields"], frame["message"])
+        print("message", frame["message"], payload, fields, int("header" in frame))
 for vector in frames["malformed"]:
-    print("malformed", vector["message"], vector["payload"])
-keys = read("keys.json")
-for vector in keys["keys"]:
-    for count, shard in zip(keys["shard_counts"], vector["shards"], strict=True):
-        print("key", vector["key"] or "-", vector["hash"], count, shard)
-for vector in keys["tagged_keys"]:
-    for count, shard in zip(keys["shard_counts"], vector["shards"], strict=True):
-        print("tagged", vector["key"] or "-", count, shard)
+    if vector["message"] in types:
+        print("malformed", vector["message"], vector["payload"])
+for name, method in numbers["methods"].items():
+    if name.startswith("kv.Kv."):
+        print("method", name.removeprefix("kv.Kv."), method["number"])

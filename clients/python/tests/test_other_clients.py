@@ -58,7 +58,7 @@ class InSwift:
 
 class InC:
     def __init__(self, cluster: Cluster, program: Path, folder: Path) -> None:
-        self._command = [str(program), "127.0.0.1", str(cluster.nodes["n1"].port)]
+        self._command = ["env", f"SHARDKV_URL={cluster.url}", str(program)]
         self._key = folder / "key"
 
     def write(self, key: bytes, value: bytes) -> None:
@@ -75,7 +75,7 @@ class InC:
 
 @pytest.fixture
 def stores(tmp_path: Path) -> Iterator[dict[str, Store]]:
-    """The three clients of a cluster of one server: the C client talks to one."""
+    """The three clients of a cluster of one server."""
     build = tmp_path / "c"
     subprocess.run(
         ["make", "-C", C_CLIENT, "--silent", f"BUILD={build}", "CFLAGS=-O0", str(build / "bytes")], check=True

@@ -1,0 +1,174 @@
+#include "channel.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "frame.h"
+#include "transport.h"
+
+/* Bounds the work of one `channel_process`. */
+enum { MAX_RECEIVES = 64 };
+
+struct channel {
+    session session;
+    transport *transport;
+    /* The node's HELLO has passed the checks. Until then only the preface is sent: no token, and no request. */
+    bool is_verified;
+    /* NULL = none. */
+    char *token;
+    /* The cluster's identifier, from the first HELLO that had one. */
+    char cluster[128];
+    /* Counts the connections, from a random number, so that clients spread over the nodes. */
+    size_t turn;
+    size_t address_count;
+    address addresses[];
+};
+
+/* NULL if neither has a value, or if the value that counts is empty. */
+static const char *option_or_variable(const char *option, const char *variable) {
+    if (option == NULL) option = getenv(variable);
+    return option != NULL && option[0] != 0 ? option : NULL;
+}
+
+channel *channel_create(shardkv_options options, char *error, size_t error_size) {
+    const char *url = option_or_variable(options.url, "SHARDKV_URL");
+    const char *token = option_or_variable(options.token, "SHARDKV_TOKEN");
+    const char *ca = option_or_variable(options.tls_ca, "SHARDKV_TLS_CA");
+    const char *certificate = option_or_variable(options.tls_certificate, "SHARDKV_TLS_CERTIFICATE");
+    const char *key = option_or_variable(options.tls_key, "SHARDKV_TLS_KEY");
+    if (url == NULL) url = "shardkv://127.0.0.1:9000";
+    size_t count = url_parse(url, NULL);
+    channel *self = calloc(1, sizeof(channel) + count * sizeof(address));
+    if (self != NULL) {
+        self->session = (session){.phase = SESSION_ENDED, .next_deadline_ms = INT64_MAX};
+        self->transport = transport_create();
+        self->token = token != NULL ? strndup(token, strcspn(token, "\r\n")) : NULL;
+    }
+    if (self == NULL || self->transport == NULL || (token != NULL && self->token == NULL)) {
+        snprintf(error, error_size, "memory is exhausted");
+    } else if (count == 0) {
+        snprintf(error, error_size, "%s must be shardkv://HOST:PORT,HOST:PORT,… without a user or path",
+                 options.url != NULL ? "the URL" : "SHARDKV_URL");
+    } else if ((certificate != NULL || key != NULL) && (certificate == NULL || key == NULL || ca == NULL)) {
+        snprintf(error, error_size, "for a client certificate, give all of tls_certificate, tls_key and tls_ca");
+    } else if (ca != NULL && !transport_use_tls(self->transport, ca, certificate, key)) {
+        snprintf(error, error_size, "cannot set up TLS with %s", transport_error(self->transport));
+    } else {
+        self->address_count = url_parse(url, self->addresses);
+        uint16_t first;
+        if (getentropy(&first, sizeof(first)) == 0) self->turn = first;
+        return self;
+    }
+    channel_free(self);
+    return NULL;
+}
+
+void channel_free(channel *self) {
+    if (self == NULL) return;
+    session_free(&self->session);
+    transport_free(self->transport);
+    free(self->token);
+    free(self);
+}
+
+session *channel_session(channel *self) { return &self->session; }
+
+static const address *current_address(const channel *self) {
+    return &self->addresses[self->turn % self->address_count];
+}
+
+static void fail(channel *self, const char *why) {
+    char message[600];
+    snprintf(message, sizeof(message), "%s:%s: %s", current_address(self)->host, current_address(self)->port, why);
+    session_end(&self->session, SHARDKV_UNAVAILABLE, message);
+}
+
+/* If the server refuses the token, it says so in the answer to each request. */
+static void ignore_answer(const ProtobufCMessage *response, void *data) { (void)response, (void)data; }
+
+static void authenticate(channel *self) {
+    Kv__AuthenticateRequest request = KV__AUTHENTICATE_REQUEST__INIT;
+    request.token = self->token;
+    const ProtobufCMethodDescriptor *method =
+        protobuf_c_service_descriptor_get_method_by_name(&kv__kv__descriptor, "Authenticate");
+    unsigned index = (unsigned)(method - kv__kv__descriptor.methods);
+    self->session.timeout_ms = 0;
+    session_begin(&self->session, index, &request.base, ignore_answer, NULL, 0);
+}
+
+bool channel_connect(channel *self) {
+    if (self->session.phase != SESSION_ENDED || self->session.failed.count > 0) return false;
+    session_free(&self->session);
+    transport_disconnect(self->transport);
+    self->is_verified = false;
+    self->turn++;
+    if (!session_init(&self->session)) {
+        fail(self, "memory is exhausted");
+    } else if (!transport_connect(self->transport, current_address(self), self->turn / self->address_count)) {
+        fail(self, transport_error(self->transport));
+    } else if (self->token != NULL) {
+        authenticate(self);
+    }
+    self->session.request_flags = FRAME_FLAG_ROUTED;
+    return true;
+}
+
+static void verify(channel *self, const Kv__Hello *hello) {
+    /* Behind a forwarded port, the certificate has the node's name but not the host that was dialled. */
+    if (!transport_peer_is(self->transport, current_address(self)->host) &&
+        !transport_peer_is(self->transport, hello->node)) {
+        fail(self, "the server's certificate names neither this host nor its node");
+    } else if (self->cluster[0] != 0 && strncmp(self->cluster, hello->cluster, sizeof(self->cluster) - 1) != 0) {
+        fail(self, "the node is of another cluster; if the cluster was rebuilt, open a new client");
+    } else {
+        snprintf(self->cluster, sizeof(self->cluster), "%s", hello->cluster);
+        self->is_verified = true;
+    }
+}
+
+/* Returns false if nothing has arrived. */
+static bool receive(channel *self) {
+    if (self->session.phase == SESSION_ENDED) return false;
+    size_t size;
+    uint8_t *room = session_room(&self->session, &size);
+    ssize_t count = room != NULL ? transport_receive(self->transport, room, size) : -1;
+    if (count < 0) fail(self, room != NULL ? transport_error(self->transport) : "memory is exhausted");
+    if (count <= 0) return false;
+    session_received(&self->session, (size_t)count);
+    if (!self->is_verified && self->session.hello != NULL) verify(self, self->session.hello);
+    return true;
+}
+
+static bool may_send(const channel *self) {
+    const outgoing *frame = self->session.out.first;
+    return frame != NULL && (self->is_verified || frame->call == NULL);
+}
+
+/* Returns false if nothing was sent. */
+static bool send_some(channel *self, int64_t now_ms) {
+    if (self->session.phase == SESSION_ENDED) return false;
+    for (size_t taken = 1; taken > 0 && may_send(self);) {
+        struct iovec piece;
+        session_gather(&self->session, &piece, 1, now_ms);
+        taken = transport_buffer(self->transport, piece.iov_base, piece.iov_len);
+        session_sent(&self->session, taken);
+    }
+    ssize_t count = transport_send(self->transport);
+    if (count < 0) fail(self, transport_error(self->transport));
+    return count > 0;
+}
+
+void channel_process(channel *self, int64_t now_ms) {
+    /* Reading comes first, so that no write is put in doubt by a connection that the server has already closed. */
+    for (int count = 0; count < MAX_RECEIVES && receive(self); count++) continue;
+    session_expire(&self->session, now_ms);
+    while (send_some(self, now_ms)) continue;
+    session_deliver(&self->session);
+    if (self->session.phase == SESSION_ENDED) transport_disconnect(self->transport);
+}
+
+int channel_fd(const channel *self) { return transport_fd(self->transport); }
+
+short channel_events(const channel *self) { return transport_events(self->transport, may_send(self)); }

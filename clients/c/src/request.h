@@ -1,0 +1,18 @@
+/* What retries need to know about the requests of kv.Kv. */
+#ifndef SHARDKV_REQUEST_H
+#define SHARDKV_REQUEST_H
+
+#include "shardkv.h"
+
+/* A deep copy, in which a write without an id has a new request_id. NULL if memory or randomness is not available.
+ * To be freed with protobuf_c_message_free_unpacked(copy, NULL). */
+ProtobufCMessage *request_copy_with_id(const ProtobufCMessage *request);
+
+bool request_is_write(const ProtobufCMessage *request);
+
+/* How long a server may hold a Lock or a Watch; 0 for other requests. */
+uint32_t request_wait_ms(const ProtobufCMessage *request);
+/* Lowers that time to `milliseconds`, but not below 1. */
+void request_shorten_wait(ProtobufCMessage *request, int64_t milliseconds);
+
+#endif

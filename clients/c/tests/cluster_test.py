@@ -1,0 +1,99 @@
+"""The examples against a cluster with TLS and tokens, in which no node has every shard."""
+
+import os
+import signal
+import socket
+import ssl
+import subprocess
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from harness import Cluster, free_port, make_certificates
+
+EXAMPLES = Path(os.environ["EXAMPLES"]).resolve()
+
+
+class ClusterTests(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = Cluster(3, shard_map=[["n1"], ["n2"]], etcd_members=0, disks=False, start=False)
+        cls.addClassCleanup(cls.cluster.close)
+        cls.cluster.credentials.add_certificate("web", "read,write")
+        cls.files = cls.cluster.credentials.folder
+        cls.cluster.start()
+        cls.cluster.wait_ready()
+
+    def run_example(self, name, *arguments, given=b"", **variables):
+        """`variables` replace the cluster's, and are named without SHARDKV_."""
+        environment = {**self.cluster.environment, "SHARDKV_URL": self.cluster.url}
+        environment |= {f"SHARDKV_{name}": str(value) for name, value in variables.items()}
+        command = [EXAMPLES / name, *arguments]
+        return subprocess.run(command, input=given, env=environment, capture_output=True, timeout=120)
+
+    def assert_stores(self, key, value, **variables):
+        file = self.cluster.folder / key
+        file.write_text(key)
+        for action, output in (("set", b""), ("get", value)):
+            ended = self.run_example("bytes", action, file, given=value, **variables)
+            self.assertTrue((ended.returncode, ended.stdout) == (0, output), ended.stderr)
+
+    def assert_fails(self, message, **variables):
+        self.assertIn(message, self.run_example("example", "key", "value", **variables).stderr.decode())
+
+    def test_each_node_serves_every_key(self):
+        for name, node in self.cluster.nodes.items():
+            for key in "ab":
+                self.assert_stores(key, name.encode(), URL=f"shardkv://{node.address}")
+
+    def test_a_large_value(self):
+        self.assert_stores("large", os.urandom(8 << 20))
+
+    def test_dead_and_hung_addresses_are_passed_over(self):
+        nodes = self.cluster.nodes
+        self.cluster.send(signal.SIGSTOP, "n3")
+        self.addCleanup(self.cluster.send, signal.SIGCONT, "n3")
+        url = f"shardkv://127.0.0.1:{free_port()},{nodes['n3'].address},{nodes['n1'].address}"
+        # Each client begins at a random address.
+        with ThreadPoolExecutor(6) as pool:
+            list(pool.map(lambda key: self.assert_stores(key, b"value", URL=url), "abcdef"))
+
+    def test_the_name_of_the_node_stands_in_for_the_host(self):
+        self.assert_stores("a", b"value", URL=f"shardkv://localhost:{self.cluster.nodes['n1'].port}")
+
+    def test_a_client_certificate(self):
+        files = {"TLS_CERTIFICATE": self.files / "web.pem", "TLS_KEY": self.files / "web.key"}
+        self.assert_stores("a", b"value", TOKEN="", **files)
+
+    def test_wrong_credentials_are_explained(self):
+        self.assert_fails("does not know the token", TOKEN="shardkv_" + 64 * "0")
+        self.assert_fails("UNAUTHENTICATED", TOKEN="")
+        self.assert_fails("missing.pem: No such file", TLS_CA="missing.pem")
+        self.assert_fails("give all of", TLS_KEY=self.files / "web.key")
+
+    def received_by_impostor(self, certificate):
+        """All that a client sends to a server that shows this certificate, and says HELLO as n1."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(f"{certificate}.pem", f"{certificate}.key")
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            listener.settimeout(60)
+            url = {"SHARDKV_URL": f"shardkv://127.0.0.1:{listener.getsockname()[1]}"}
+            client = subprocess.Popen([EXAMPLES / "bytes", "get", __file__], env=self.cluster.environment | url)
+            self.addCleanup(client.wait)
+            self.addCleanup(client.kill)
+            with context.wrap_socket(listener.accept()[0], server_side=True) as peer:
+                preface = peer.recv(4096)
+                peer.sendall(bytes([4, 0, 0, 0, 1]) + bytes(11) + b"\x32\x02n1")
+                return preface + peer.recv(4096)
+
+    def test_an_impostor_gets_no_token(self):
+        self.assertIn(self.cluster.credentials.token.encode(), self.received_by_impostor(self.files / "n1"))
+        make_certificates(self.files, "other@10.0.0.1")
+        self.assertEqual(self.received_by_impostor(self.files / "other"), b"ShardKV\x02")
+        make_certificates(self.files / "foreign", "n1@127.0.0.1")
+        with self.assertRaises(OSError):
+            self.received_by_impostor(self.files / "foreign/n1")
+
+
+if __name__ == "__main__":
+    unittest.main()
