@@ -1,13 +1,32 @@
-"""Reads, writes and counts with generated stubs alone: python example.py HOST:PORT…"""
+"""A session, a counter, a lock and a watch, with generated stubs alone: python example.py HOST:PORT…"""
 
+import secrets
 import sys
+import time
 
 import kv_pb2 as kv
 from failover import Cluster
+from recipes import Lock, watch
 
+if len(sys.argv) < 2:
+    sys.exit("give the gRPC addresses of some nodes, such as 127.0.0.1:9200 127.0.0.1:9201")
 cluster = Cluster(sys.argv[1:])
-cluster.call("Set", kv.SetRequest(key=b"apple", value=b"red", ttl_ms=60_000))
-answer = cluster.call("Get", kv.GetRequest(key=b"apple"))
-print(answer.value.decode() if answer.was_found else "there is no apple")
-cluster.call("Delete", kv.DeleteRequest(key=b"apple"))
-print("apples eaten:", cluster.call("Increment", kv.IncrementRequest(key=b"apples eaten", amount=1)).counter)
+
+# A session expires half an hour after its last use. One Touch reads and extends it.
+session = f"session:{secrets.token_hex(16)}".encode()
+cluster.call("Set", kv.SetRequest(key=session, value=b"ada", ttl_ms=1_800_000))
+answer = cluster.call("Touch", kv.TouchRequest(key=session, ttl_ms=1_800_000, with_value=True))
+print("session:", answer.value.decode() if answer.was_found else "expired")
+
+print("visits:", cluster.call("Increment", kv.IncrementRequest(key=b"visits", amount=1)).counter)
+
+with Lock(cluster, b"lock:report", ttl_ms=3000) as lock:
+    print("fencing token:", lock.token)
+    time.sleep(3.5)  # The work takes longer than the TTL.
+    print("the lock is", "still held" if lock.is_held() else "lost")
+
+for sessions in watch(cluster, b"session:"):
+    if session not in sessions:
+        print("watch: logged out")
+        break
+    cluster.call("Delete", kv.DeleteRequest(key=session))

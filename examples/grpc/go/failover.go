@@ -1,85 +1,71 @@
+// The set-up: a channel to each node, TLS by SHARDKV_TLS_CA, the token of SHARDKV_TOKEN, request ids and retries.
 package main
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
+	"fmt"
+	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/google/uuid"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
-	_ "google.golang.org/grpc/health" // turns health checks on
-	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"shardkv/kvpb"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// gRPC checks health only with round_robin. Then a call to a node that cannot serve fails at once.
-const config = `{"loadBalancingConfig": [{"round_robin": {}}], "healthCheckConfig": {"serviceName": ""}}`
-
-func mayPass(err error, trailer metadata.MD) bool {
-	switch status.Code(err) {
-	case codes.Unavailable, codes.DeadlineExceeded, codes.Unknown, codes.Aborted, codes.Canceled, codes.Internal:
-		return true
-	case codes.ResourceExhausted: // A busy server names a time to come back, and a full one does not.
-		return len(trailer.Get("grpc-retry-pushback-ms")) > 0
-	}
-	return false
-}
-
+// Cluster stands in for a channel: store := kvpb.NewKvClient(cluster).
 type Cluster struct {
-	nodes   []kvpb.KvClient
-	current atomic.Uint64
+	nodes          []*grpc.ClientConn
+	calls, streams atomic.Uint32 // They choose the node.
 }
 
-func Connect(addresses []string) (*Cluster, error) {
-	reconnect := backoff.DefaultConfig
-	reconnect.MaxDelay = 2 * time.Second
-	cluster := &Cluster{}
-	for _, address := range addresses {
-		channel, err := grpc.Dial(address, grpc.WithInsecure(), grpc.WithDefaultServiceConfig(config),
-			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 2 * time.Second}),
-			grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: 2 * time.Second}))
-		if err != nil {
-			return nil, err
-		}
-		cluster.nodes = append(cluster.nodes, kvpb.NewKvClient(channel))
+func Connect(addresses []string) (cluster *Cluster, err error) {
+	cluster, security := &Cluster{nodes: make([]*grpc.ClientConn, len(addresses))}, grpc.WithInsecure()
+	if ca := os.Getenv("SHARDKV_TLS_CA"); ca != "" {
+		tls, failure := credentials.NewClientTLSFromFile(ca, "")
+		security, err = grpc.WithTransportCredentials(tls), failure
 	}
-	cluster.current.Store(random() % uint64(len(addresses)))
-	return cluster, nil
+	for i := 0; i < len(addresses) && err == nil; i++ {
+		cluster.nodes[i], err = grpc.Dial(addresses[i], security, grpc.WithBackoffMaxDelay(2*time.Second))
+	}
+	return cluster, err
 }
 
-// NewCall names a write, so that it takes effect once. Each write needs a new one.
-func NewCall() *kvpb.CallId {
-	return &kvpb.CallId{Client: random() | 1, BeganMs: uint64(time.Now().UnixMilli())}
-}
-
-// Call gives each attempt 1 s, and the next one to another node.
-func Call[Request, Response any](ctx context.Context, cluster *Cluster,
-	method func(kvpb.KvClient, context.Context, Request, ...grpc.CallOption) (Response, error),
-	request Request) (Response, error) {
-	node, end := cluster.current.Load(), time.Now().Add(15*time.Second)
-	for {
-		attempt, cancel := context.WithTimeout(ctx, time.Second)
-		var trailer metadata.MD
-		response, err := method(cluster.nodes[node], attempt, request, grpc.Trailer(&trailer))
-		cancel()
-		if !mayPass(err, trailer) || ctx.Err() != nil || time.Now().After(end) {
-			return response, err
+// Invoke tries one node after another, for 1 s each. A write takes effect once; after an error, once or not at all.
+func (c *Cluster) Invoke(ctx context.Context, method string, in, out any, options ...grpc.CallOption) error {
+	request, random := proto.Clone(in.(proto.Message)).ProtoReflect(), uuid.New()
+	if id := request.Descriptor().Fields().ByName("request_id"); id != nil && !request.Has(id) {
+		request.Set(id, protoreflect.ValueOf(fmt.Sprintf("%012x%x", time.Now().UnixMilli(), random[6:])))
+	}
+	for turn, end := c.calls.Load(), time.Now().Add(15*time.Second); ; turn++ {
+		attempt, cancel := context.WithTimeout(withToken(ctx), time.Second)
+		err := c.nodes[int(turn)%len(c.nodes)].Invoke(attempt, method, request.Interface(), out, options...)
+		if cancel(); !isTransient(err) || ctx.Err() != nil || time.Now().After(end) {
+			return err
 		}
-		node = (node + 1) % uint64(len(cluster.nodes))
-		cluster.current.Store(node)
+		c.calls.Store(turn + 1)
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-func random() uint64 {
-	var number uint64
-	if err := binary.Read(rand.Reader, binary.LittleEndian, &number); err != nil {
-		panic(err)
-	}
-	return number
+// NewStream opens each stream at the next node.
+func (c *Cluster) NewStream(ctx context.Context, stream *grpc.StreamDesc, method string,
+	options ...grpc.CallOption) (grpc.ClientStream, error) {
+	return c.nodes[int(c.streams.Add(1))%len(c.nodes)].NewStream(withToken(ctx), stream, method, options...)
+}
+
+func withToken(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "authorization", strings.TrimSpace("Bearer "+os.Getenv("SHARDKV_TOKEN")))
+}
+
+func isTransient(err error) bool {
+	code, isBusy := status.Code(err), len(status.Convert(err).Details()) > 1 // Unlike a full server, it adds a RetryInfo.
+	return code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Canceled ||
+		code == codes.Internal || code == codes.ResourceExhausted && isBusy
 }

@@ -1,4 +1,4 @@
-// A counter and a lock, with generated stubs alone: go run . HOST:PORT…
+// A session, a counter, a lock and a watch, with generated stubs alone: go run . HOST:PORT…
 package main
 
 import (
@@ -6,51 +6,55 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"time"
 
+	"github.com/google/uuid"
 	"shardkv/kvpb"
 )
 
-// withLock waits for the lock, and runs work with its fencing token. The work must end within the lock's 30 s.
-func withLock(ctx context.Context, cluster *Cluster, key []byte, work func(token uint64)) error {
-	owner := []byte(fmt.Sprintf("%x-%x", random(), random()))
-	// The wait is shorter than an attempt. The ticket keeps the place in the queue from one request to the next.
-	request := &kvpb.LockRequest{Key: key, Owner: owner, TtlMs: 30_000, WaitMs: 500}
-	for {
-		request.Call = NewCall()
-		answer, err := Call(ctx, cluster, kvpb.KvClient.Lock, request)
-		if err != nil {
-			return err
-		}
-		if !answer.ConditionFailed {
-			work(answer.Version)
-			break
-		}
-		request.Ticket = answer.Ticket
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
 	}
-	isOurs := &kvpb.Condition{Test: &kvpb.Condition_Value{Value: owner}}
-	_, err := Call(ctx, cluster, kvpb.KvClient.Delete, &kvpb.DeleteRequest{Key: key, Condition: isOurs, Call: NewCall()})
-	return err
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
 }
 
 func main() {
 	if len(os.Args) < 2 {
-		log.Fatal("give the gRPC addresses of some nodes")
+		log.Fatal("give the gRPC addresses of some nodes, such as 127.0.0.1:9200 127.0.0.1:9201")
 	}
-	ctx := context.Background()
-	cluster, err := Connect(os.Args[1:])
-	if err != nil {
-		log.Fatal(err)
+	ctx, store := context.Background(), kvpb.NewKvClient(must(Connect(os.Args[1:])))
+
+	// A session expires half an hour after its last use. One Touch reads and extends it.
+	session := []byte("session:" + uuid.NewString())
+	must(store.Set(ctx, &kvpb.SetRequest{Key: session, Value: []byte("ada"), TtlMs: 1_800_000}))
+	answer := must(store.Touch(ctx, &kvpb.TouchRequest{Key: session, TtlMs: 1_800_000, WithValue: true}))
+	if answer.WasFound {
+		fmt.Println("session:", string(answer.Value))
 	}
 
-	visit := &kvpb.IncrementRequest{Key: []byte("visits"), Amount: 1, Call: NewCall()}
-	answer, err := Call(ctx, cluster, kvpb.KvClient.Increment, visit)
-	if err != nil {
-		log.Fatal(err)
-	}
-	fmt.Println("visits:", answer.Counter)
+	fmt.Println("visits:", must(store.Increment(ctx, &kvpb.IncrementRequest{Key: []byte("visits"), Amount: 1})).Counter)
 
-	err = withLock(ctx, cluster, []byte("report"), func(token uint64) { fmt.Println("fencing token:", token) })
-	if err != nil {
-		log.Fatal(err)
-	}
+	check(WithLock(ctx, store, []byte("lock:report"), 3*time.Second, func(token uint64, isHeld func() bool) {
+		fmt.Println("fencing token:", token)
+		time.Sleep(3500 * time.Millisecond) // The work takes longer than the TTL.
+		if isHeld() {
+			fmt.Println("the lock is still held")
+		} else {
+			fmt.Println("the lock is lost")
+		}
+	}))
+
+	check(Watch(ctx, store, []byte("session:"), func(sessions map[string][]byte) bool {
+		_, isLoggedIn := sessions[string(session)]
+		if isLoggedIn {
+			must(store.Delete(ctx, &kvpb.DeleteRequest{Key: session}))
+		}
+		return isLoggedIn
+	}))
+	fmt.Println("watch: logged out")
 }
