@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the gRPC port with other people's programs: grpcio, the C++ stubs of Debian, h2load, and the examples of
-# docs/grpc.md.
+# docs/grpc.md. It also runs `buf lint` on proto/.
 #
 # SHARDKV_BINARY=PROGRAM is the server to test; without it one is built.
 set -euo pipefail
@@ -17,12 +17,14 @@ provide_server
 environment=$PWD/.build/tools/grpc-python
 [ -x "$environment/bin/python" ] || python3 -m venv "$environment"
 "$environment/bin/pip" install --quiet --disable-pip-version-check \
-    grpcio grpcio-tools grpcio-reflection grpcio-health-checking grpcio-status
+    grpcio grpcio-tools grpcio-reflection grpcio-health-checking grpcio-status buf-bin==1.75.0
+"$environment/bin/buf" lint proto
 
 # What a reader of docs/grpc.md makes, too.
 stubs=.build/tools/grpc-stubs
 mkdir -p "$stubs"
-"$environment/bin/python" -m grpc_tools.protoc -I proto --python_out="$stubs" --grpc_python_out="$stubs" kv.proto
+"$environment/bin/python" -m grpc_tools.protoc -I proto --python_out="$stubs" --grpc_python_out="$stubs" \
+    kv.proto admin.proto
 example=$stubs/example
 if [ ! -x "$example" ] || [ examples/grpc/example.cc -nt "$example" ] || [ proto/kv.proto -nt "$example" ]; then
     plugin=$(command -v grpc_cpp_plugin)
@@ -30,4 +32,4 @@ if [ ! -x "$example" ] || [ examples/grpc/example.cc -nt "$example" ] || [ proto
     read -ra libraries < <(pkg-config --cflags --libs grpc++ protobuf)
     g++ -I "$stubs" -o "$example" examples/grpc/example.cc "$stubs"/kv.*.cc "${libraries[@]}"
 fi
-PYTHONPATH=$stubs:Tests/Support "$environment/bin/python" -m unittest discover -s Tests/Process/GRPC
+PYTHONPATH=$stubs:Tests/Support:examples/grpc "$environment/bin/python" -B -m unittest discover -s Tests/Process/GRPC

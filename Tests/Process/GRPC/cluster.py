@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import socket
+import unittest
 
+import grpc
 import harness
+import kv_pb2_grpc
+from google.rpc import error_details_pb2
+from grpc_status import rpc_status
 
 
 class Cluster(harness.Cluster):
@@ -27,3 +32,33 @@ class Cluster(harness.Cluster):
             for target in self.targets.values():
                 address = tuple(target.split(":"))
                 harness.eventually(f"{target} listens", lambda at=address: socket.create_connection(at)).close()
+
+
+def connect(test: unittest.TestCase, cluster: harness.Cluster, node: str, token: str = "operator"):
+    """A stub with a connection of its own, which lasts until the end of the test. `token` is a token's name."""
+    target = cluster.nodes[node].options["grpc_listen"]
+    options = [("grpc.use_local_subchannel_pool", 1), ("grpc.initial_reconnect_backoff_ms", 100)]
+    if cluster.credentials:
+        tls = grpc.ssl_channel_credentials(cluster.credentials.authority.read_bytes())
+        bearer = grpc.access_token_call_credentials(cluster.credentials.tokens[token])
+        channel = grpc.secure_channel(target, grpc.composite_channel_credentials(tls, bearer), options)
+    else:
+        channel = grpc.insecure_channel(target, options)
+    test.addCleanup(channel.close)
+    return kv_pb2_grpc.KvStub(channel)
+
+
+def reason(call: grpc.Call) -> str:
+    """The reason in the details of a failed call; empty if it has none."""
+    info, status = error_details_pb2.ErrorInfo(), rpc_status.from_call(call)
+    return info.reason if status and any(detail.Unpack(info) for detail in status.details) else ""
+
+
+def failure(method, request, words: str = "") -> str:
+    """Makes a call that must fail with these words in its message. Returns "CODE" or "CODE/REASON"."""
+    try:
+        answer = method(request, timeout=60)
+    except grpc.RpcError as error:
+        assert words in error.details(), error
+        return f"{error.code().name}/{reason(error)}".rstrip("/")
+    raise AssertionError(f"{request} has succeeded: {answer}")

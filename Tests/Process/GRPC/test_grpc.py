@@ -7,14 +7,14 @@ import re
 import secrets
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 import unittest
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
+import admin_pb2
+import admin_pb2_grpc
 import grpc
 import kv_pb2 as kv
 import kv_pb2_grpc
@@ -26,9 +26,6 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
     ProtoReflectionDescriptorDatabase,
 )
 from grpc_status import rpc_status
-
-EXAMPLES = Path(__file__).parents[3] / "examples/grpc"
-STUBS = Path(kv.__file__).parent
 
 
 class ClusterTest(unittest.TestCase):
@@ -131,9 +128,10 @@ class ErrorTests(ClusterTest):
         self.assert_fails(invalid, store.Set, kv.SetRequest(key=b"k", ttl_ms=-1))
         self.assert_fails(invalid, store.GetShardContents, kv.GetShardContentsRequest(shard=9))
         self.assert_fails(invalid, store.GetShardContents, kv.GetShardContentsRequest(shard=1, page_token=b"n9\0a"))
-        self.assert_fails(grpc.StatusCode.UNAUTHENTICATED, store.Recover, kv.RecoverRequest(shard=1))
-        peer = kv_pb2_grpc.PeerStub(self.channels["n1"])
-        self.assert_fails(grpc.StatusCode.UNIMPLEMENTED, peer.Store, kv.StoreRequest())
+        admin = admin_pb2_grpc.AdminStub(self.channels["n1"])
+        self.assert_fails(grpc.StatusCode.UNAUTHENTICATED, admin.Recover, admin_pb2.RecoverRequest(shard=1))
+        for path in ("/kv.Peer/Store", "/kv.Kv/GetStatus", "/kv.Admin/Get"):
+            self.assert_fails(grpc.StatusCode.UNIMPLEMENTED, self.channels["n1"].unary_unary(path), b"")
 
     def test_the_reason_is_in_the_details(self) -> None:
         request = kv.SetRequest(key=b"k", value=bytes(70 << 20))
@@ -146,7 +144,8 @@ class ErrorTests(ClusterTest):
 class ServiceTests(ClusterTest):
     def test_reflection_describes_the_service(self) -> None:
         database = ProtoReflectionDescriptorDatabase(self.channels["n1"])
-        self.assertEqual(list(database.get_services()), ["kv.Kv", "grpc.health.v1.Health"])
+        services = {name for name in database.get_services() if not name.startswith("grpc.reflection.")}
+        self.assertEqual(services, {"kv.Kv", "kv.Admin", "grpc.health.v1.Health"})
         pool = DescriptorPool(database)
         methods = [method.name for method in pool.FindServiceByName("kv.Kv").methods]
         self.assertEqual(methods, [method.name for method in kv.DESCRIPTOR.services_by_name["Kv"].methods])
@@ -169,15 +168,20 @@ class ServiceTests(ClusterTest):
         # Other connections may end meanwhile.
         self.assertGreater(count(), before + 40)
 
-    def test_examples(self) -> None:
-        target = self.cluster.targets["n2"]
-        python = [sys.executable, str(EXAMPLES / "example.py"), target]
-        self.assertEqual(subprocess.run(python, check=True, capture_output=True).stdout, b"red\napples eaten: 1\n")
-        page = (EXAMPLES / "../../docs/grpc.md").read_text()
-        for name in ("failover.py", "go/failover.go"):
-            self.assertIn((EXAMPLES / name).read_text(), page, f"docs/grpc.md must show {name} as it is")
-        cpp = [STUBS / "example", target]
-        self.assertEqual(subprocess.run(cpp, check=True, capture_output=True).stdout, b"green\n")
+    def test_reflection_describes_itself_and_the_details_of_errors(self) -> None:
+        database = ProtoReflectionDescriptorDatabase(self.channels["n1"])
+        pool = DescriptorPool(database)
+        own = [f"grpc.reflection.{version}.ServerReflection" for version in ("v1", "v1alpha")]
+        for name in [*database.get_services(), *own]:
+            self.assertTrue(pool.FindServiceByName(name).methods)
+        self.assertEqual(pool.FindMessageTypeByName("google.rpc.ErrorInfo").fields_by_name["reason"].number, 1)
+        delay = pool.FindMessageTypeByName("google.rpc.RetryInfo").fields_by_name["retry_delay"]
+        self.assertEqual(delay.message_type.full_name, "google.protobuf.Duration")
+
+    def test_the_admin_service_has_the_status_of_any_node(self) -> None:
+        admin = admin_pb2_grpc.AdminStub(self.channels["n1"])
+        self.assertEqual(admin.GetStatus(admin_pb2.GetStatusRequest(), timeout=60).node, "n1")
+        self.assertEqual(admin.GetStatus(admin_pb2.GetStatusRequest(node="n3"), timeout=60).node, "n3")
 
     def test_gzip(self) -> None:
         store, gzip = self.stores["n1"], {"compression": grpc.Compression.Gzip, "timeout": 30}

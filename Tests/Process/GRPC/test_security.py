@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import unittest
 
+import admin_pb2
+import admin_pb2_grpc
 import grpc
 import kv_pb2 as kv
 import kv_pb2_grpc
@@ -75,18 +77,20 @@ class SecurityTests(unittest.TestCase):
             self.assertTrue(reader.GetShardContents(contents, timeout=10).values)
             operator = self.store(self.cluster.credentials.tokens["administer"])
             self.assert_refused(DENIED, "needs the permission read", operator.GetShardContents, contents)
-        self.assert_refused(UNKNOWN_CALLER, "needs a token", missing.GetStatus, kv.GetStatusRequest())
+        admin = admin_pb2_grpc.AdminStub(self.channel())
+        self.assert_refused(UNKNOWN_CALLER, "needs a token", admin.GetStatus, admin_pb2.GetStatusRequest())
 
     def test_each_call_of_a_connection_has_its_own_token(self) -> None:
-        store, get = self.store(), kv.GetRequest(key=b"k")
+        channel, get = self.channel(), kv.GetRequest(key=b"k")
+        store, admin = kv_pb2_grpc.KvStub(channel), admin_pb2_grpc.AdminStub(channel)
         bearer = {
             name: [("authorization", "Bearer " + token)] for name, token in self.cluster.credentials.tokens.items()
         }
-        recover = kv.RecoverRequest(shard=1, without="n2")
-        store.Recover(recover, timeout=10, metadata=bearer["administer"])
+        recover = admin_pb2.RecoverRequest(shard=1, without="n2")
+        admin.Recover(recover, timeout=10, metadata=bearer["administer"])
         store.Get(get, timeout=10, metadata=bearer["read"])
         self.assert_refused(UNKNOWN_CALLER, "no token", store.Get, get)
-        self.assert_refused(UNKNOWN_CALLER, "no token", store.Recover, recover)
+        self.assert_refused(UNKNOWN_CALLER, "no token", admin.Recover, recover)
 
     def test_certificates_count_as_tokens_do(self) -> None:
         store = self.store(certificate="web")
