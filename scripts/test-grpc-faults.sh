@@ -1,19 +1,22 @@
 #!/usr/bin/env bash
-# Runs the channel set-ups of docs/grpc.md, in Python and in Go, while each of three nodes is killed, hangs and is cut
-# off. No increment may be lost or doubled, and no gap may be longer than 5 s. Needs root, and three minutes.
+# Runs generated stubs in Python, Go and C on the reference cluster, while each node is killed, hangs and is cut off,
+# and all nodes restart. No increment may be lost or doubled, no lock may have two owners, and the fault of one node may
+# cause no gap longer than 5 s. It first runs the examples, and the Ruby of docs/grpc.md. Needs root, and five minutes.
 #
-#   scripts/test-grpc-faults.sh [--save]
+#   scripts/test-grpc-faults.sh [--save] [--note TEXT]
 #
-# --save writes docs/results/grpc-faults.md. SHARDKV_BINARY=PROGRAM is the server to test; without it one is built.
+# --save writes docs/results/grpc-faults.md, and --note adds a sentence on the build or the machine to it.
+# SHARDKV_BINARY=PROGRAM is the server to test; without it one is built.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
 source "$(dirname "$0")/requirements.sh"
 help_if_asked "$@"
 cd "$(dirname "$0")/.."
 install_missing protoc:protobuf-compiler go:golang-go protoc-gen-go:protoc-gen-go \
-    protoc-gen-go-grpc:protoc-gen-go-grpc /usr/sbin/nft:nftables ip:iproute2
-[[ -d /usr/share/gocode/src/google.golang.org/grpc && -d /usr/share/gocode/src/google.golang.org/protobuf ]] ||
-    as_root apt-get install -q -y --no-install-recommends golang-google-grpc-dev golang-github-golang-protobuf-1-5-dev >&2
+    protoc-gen-go-grpc:protoc-gen-go-grpc /usr/sbin/nft:nftables ip:iproute2 make:make cc:gcc \
+    ruby:ruby grpc_ruby_plugin:protobuf-compiler-grpc
+libraries=(golang-google-grpc-dev golang-github-golang-protobuf-1-5-dev golang-github-google-uuid-dev ruby-grpc)
+dpkg -s "${libraries[@]}" >/dev/null 2>&1 || as_root apt-get install -q -y --no-install-recommends "${libraries[@]}" >&2
 provide_etcd
 provide_server
 

@@ -1,16 +1,25 @@
-"""The channel set-ups of docs/grpc.md through the faults of each node. scripts/test-grpc-faults.sh runs it."""
+"""Generated stubs through the faults of the reference cluster. scripts/test-grpc-faults.sh runs it.
+
+load.py, load.go and load.c print these lines, and exit if an increment fails with another status than UNKNOWN:
+
+    counted KEY COUNTER          an increment was acknowledged
+    unknown KEY COUNTER          the outcome of an increment is unknown, and this is the value that was read afterwards
+    held KEY TOKEN NANOSECONDS   at this time the load had the lock, within its TTL
+
+They take turns at the lock `turns`. The first owner of the lock `kept` never releases it.
+"""
 
 import argparse
 import re
 import shutil
 import signal
-import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import ROOT, Cluster, Network, Process, call, eventually, in_a_ring
+from harness import ROOT, Cluster, Network, Process, call, eventually
 from pages import save_page
 
 NODES = ["n1", "n2", "n3"]
@@ -18,25 +27,37 @@ FAULTS = ["is killed", "hangs", "is cut off from all", "is cut off from the othe
 FAULT_SECONDS = 8
 MAX_GAP_SECONDS = 5
 HERE = Path(__file__).parent
+EXAMPLES = ROOT / "examples/grpc"
 
 
 def build(folder):
-    """Takes the set-ups from the page. Returns the commands of the loads by language, and Go's example."""
-    page = (ROOT / "docs/grpc.md").read_text().split("## Channels that survive a failure")[1]
-    python, go = (re.search(f"```{name}\n(.*?)```", page, re.DOTALL)[1] for name in ("python", "go"))
-    (folder / "failover.py").write_text(python)
+    """Returns the commands of the loads, and those of the examples, by language."""
     protoc = ["-I", ROOT / "proto", "kv.proto"]
     call(sys.executable, "-m", "grpc_tools.protoc", f"--python_out={folder}", f"--grpc_python_out={folder}", *protoc)
+    python = ["env", f"PYTHONPATH={folder}:{EXAMPLES}", sys.executable]
+
     sources = folder / "src"
     sources.mkdir()
     call("protoc", f"--go_out={sources}", f"--go-grpc_out={sources}", *protoc)
     environment = {"GO111MODULE": "off", "GOPATH": f"{folder}:/usr/share/gocode", "CGO_ENABLED": "0"}
-    for name, main in (("load", HERE / "load.go"), ("example", ROOT / "examples/grpc/go/main.go")):
-        (sources / name).mkdir()
-        (sources / name / "failover.go").write_text(go)
-        shutil.copy(main, sources / name)
+    for name, main in (("load", HERE / "load.go"), ("example", EXAMPLES / "go/main.go")):
+        shutil.copytree(EXAMPLES / "go", sources / name)
+        shutil.copy(main, sources / name / "main.go")
         call("go", "build", "-o", folder / name, name, environment=environment)
-    return {"Python": [sys.executable, shutil.copy(HERE / "load.py", folder)], "Go": [folder / "load"]}, folder / "example"
+
+    call("make", "-C", ROOT / "clients/c", "install", f"BUILD={folder}/c", f"PREFIX={folder}")
+    options = call("pkg-config", "--cflags", "--libs", folder / "lib/pkgconfig/shardkv.pc").split()
+    call("cc", "-Wall", "-Werror", "-pthread", "-o", folder / "c/load", HERE / "load.c", *options)
+
+    plugin = f"--plugin=protoc-gen-grpc={shutil.which('grpc_ruby_plugin')}"
+    call("protoc", f"--ruby_out={folder}", f"--grpc_out={folder}", plugin, *protoc)
+    page = (ROOT / "docs/grpc.md").read_text()
+    (folder / "page.rb").write_text("".join(re.findall("```ruby\n(.*?)```", page, re.DOTALL)))
+    ruby = ["ruby", "-I", folder, folder / "page.rb"]
+    return (
+        {"Python": [*python, HERE / "load.py"], "Go": [folder / "load"], "C": [folder / "c/load"]},
+        {"Python": [*python, EXAMPLES / "example.py"], "Go": [folder / "example"], "Ruby": ruby},
+    )
 
 
 class Load:
@@ -46,17 +67,30 @@ class Load:
         self.process = process
         self.lock = threading.Lock()
         self.counters, self.times, self.wrong = {}, {}, []
-        self.gap = 0
+        self.holds = {"turns": [], "kept": []}
+        self.gap = self.acknowledged = self.unknown = 0
         threading.Thread(target=self._read, daemon=True).start()
 
     def _read(self):
         for line in self.process.pipe:
-            (key, counter), now = line.split(), time.monotonic()
+            kind, key, *numbers = line.split()
             with self.lock:
-                if int(counter) != self.counters.get(key, 0) + 1:
-                    self.wrong.append(f"{key}: {counter} follows {self.counters.get(key, 0)}")
-                self.gap = max(self.gap, now - self.times.get(key, now))
-                self.counters[key], self.times[key] = int(counter), now
+                if kind == "held":
+                    self.holds[key].append(tuple(map(int, numbers)))
+                else:
+                    self._count(key, int(numbers[0]), is_acknowledged=kind == "counted")
+
+    def _count(self, key, counter, is_acknowledged):
+        before, now = self.counters.get(key, 0), time.monotonic()
+        if counter - before not in ([1] if is_acknowledged else [0, 1]):
+            self.wrong.append(f"{key}: {counter} follows {before}")
+        self.counters[key] = counter
+        if is_acknowledged:
+            self.acknowledged += 1
+            self.gap = max(self.gap, now - self.times.get(key, now))
+            self.times[key] = now
+        else:
+            self.unknown += 1
 
     def take(self):
         """Waits for another answer for each counter. Returns the longest gap since the last call, in seconds."""
@@ -91,45 +125,97 @@ def suffer(cluster, network, fault, node):
     cluster.wait_ready()
 
 
-def try_example(example, targets):
-    """Four processes want the lock at once."""
-    processes = [subprocess.Popen([example, *targets], stdout=subprocess.PIPE, text=True) for _ in range(4)]
-    output = "".join(process.communicate(timeout=60)[0] for process in processes)
-    assert sorted(re.findall(r"visits: (\d+)", output)) == ["1", "2", "3", "4"], output
-    assert len(set(re.findall(r"fencing token: (\d+)", output))) == 4, output
+def restart_all(cluster, number):
+    cluster.send(number)
+    for node in NODES:
+        cluster.wait_for_exit(node, [0 if number == signal.SIGTERM else -number])
+    cluster.start()
+    cluster.wait_ready()
+
+
+def try_examples(examples, targets, environment):
+    """They all want the lock at once."""
+    with ThreadPoolExecutor() as pool:
+        output = "".join(pool.map(lambda each: call(*each, *targets, environment=environment, timeout=120), examples))
+    assert sorted(re.findall(r"visits: (\d+)", output)) == ["1", "2", "3"], output
+    assert len(set(re.findall(r"fencing token: (\d+)", output))) == 3, output
+    assert all(output.count(line) == 2 for line in ("session: ada", "still held", "watch: logged out")), output
+
+
+def count_owners(loads, key):
+    """Fails unless each owner of the lock has ended before the next one begins, which has a greater token."""
+    holds = sorted((moment, token, index) for index, load in enumerate(loads) for token, moment in load.holds[key][:])
+    for before, after in zip(holds, holds[1:]):
+        assert before[1:] == after[1:] or before[1] < after[1], f"the lock {key} had two owners: {before}, {after}"
+    return len({token for _, token, _ in holds})
+
+
+def check_locks(loads):
+    """Returns how many turns there were."""
+    began = time.time_ns()
+
+    def has_held(load, key):
+        return load.holds[key] and load.holds[key][-1][1] > began
+
+    eventually("each language has another turn", lambda: all(has_held(load, "turns") for load in loads))
+    eventually("the kept lock is still held", lambda: any(has_held(load, "kept") for load in loads))
+    assert count_owners(loads, "kept") == 1, "the kept lock has changed its owner"
+    return count_owners(loads, "turns")
 
 
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--save", action="store_true")
+    parser.add_argument("--note", default="")
     arguments = parser.parse_args()
     rows = []
-    bare = {"shard_map": in_a_ring(3, shards=6), "etcd_members": 1, "disks": False, "secure": False, "admin": False}
-    with Network() as network, Cluster(**bare, grpc=True, network=network) as cluster:
-        commands, example = build(cluster.folder)
+
+    def add_row(fault):
+        rows.append([fault, *(f"{load.take():.1f}" for load in loads)])
+        print(*rows[-1], sep="\t", flush=True)
+
+    with Network() as network, Cluster(grpc=True, network=network) as cluster:
+        commands, examples = build(cluster.folder)
         targets = [node.options["grpc_listen"] for node in cluster.nodes.values()]
-        try_example(example, targets)
-        loads = [Load(cluster.enter_context(Process(*each, *targets, pipe=True))) for each in commands.values()]
+        environment = cluster.environment | {"SHARDKV_URL": cluster.url}
+        try_examples(examples.values(), targets, environment)
+        processes = (Process(*each, *targets, environment=environment, pipe=True) for each in commands.values())
+        loads = [Load(cluster.enter_context(process)) for process in processes]
         for load in loads:
             load.take()
         # A load stays with one node until that fails. So it meets at least one of the three faults of a kind.
         for fault in FAULTS:
             for node in NODES:
                 suffer(cluster, network, fault, node)
-                rows.append([f"{node} {fault}", *(f"{load.take():.1f}" for load in loads)])
-                print(*rows[-1], sep="\t", flush=True)
-        counts = [sum(load.counters.values()) for load in loads]
-    print(f"no increment of {sum(counts)} was lost or doubled")
+                add_row(f"{node} {fault}")
+                assert not any(load.unknown for load in loads), "an outcome is unknown, although two nodes ran"
+        longest = max(float(gap) for row in rows for gap in row[1:])
+        for number, verb in ((signal.SIGTERM, "stopped"), (signal.SIGKILL, "killed")):
+            restart_all(cluster, number)
+            add_row(f"all nodes are {verb}, and restart")
+        turns = check_locks(loads)
+        for load in loads:
+            load.take()
+        acknowledged, unknown = sum(load.acknowledged for load in loads), sum(load.unknown for load in loads)
+    print(f"no increment of {acknowledged} was lost or doubled, and no lock had two owners in {turns} turns")
     if arguments.save:
-        text = f"""Three nodes with three replicas, and etcd, each in a network namespace. Each fault lasts
-            {FAULT_SECONDS} s. Python and Go use the set-ups of [the gRPC page](../grpc.md), and increment six counters
-            each. Of {counts[0]:,} and {counts[1]:,} increments none failed, was lost or counted twice.
+        text = f"""The reference cluster: three nodes with disks, TLS and tokens, and etcd, each in a network namespace.
+            Python and Go use [the gRPC examples](../grpc.md), and C [its client](../../clients/c/README.md). All retry
+            a call for 15 s. The fault of one node lasts {FAULT_SECONDS} s. {arguments.note}
 
-            The table has the longest time in which a counter did not move, in seconds; the limit is
-            {MAX_GAP_SECONDS}. `scripts/test-grpc-faults.sh --save` wrote this page."""
-        save_page("grpc-faults.md", "gRPC clients through faults", text, ["fault", *commands], rows)
-    if any(float(gap) > MAX_GAP_SECONDS for row in rows for gap in row[1:]):
+            Each language increments six counters. Of {acknowledged:,} acknowledged increments none was lost or counted
+            twice. Another {unknown} ended with "outcome unknown", all after a restart of all nodes, and each of them
+            counted at most once.
+
+            The languages took {turns} turns at a renewed lock with a TTL of 3 s. It never had two owners, and its
+            fencing tokens grew. A contended lock with a TTL of 90 s stayed with its first owner through all faults.
+
+            The table has the longest time in which a counter did not move, in seconds; for the fault of one node the
+            limit is {MAX_GAP_SECONDS}. `scripts/test-grpc-faults.sh --save` wrote this page."""
+        save_page("grpc-faults.md", "Generated stubs through faults", text, ["fault", *commands], rows)
+    if longest > MAX_GAP_SECONDS:
         sys.exit(f"a gap is longer than {MAX_GAP_SECONDS} s")
 
 
-main()
+if __name__ == "__main__":
+    main()
