@@ -44,10 +44,12 @@ public struct RequestFrame {
         isRouted = header.flags & FrameFlags.routed != 0
     }
 
-    /// Whether the request has a timeout of at most this value. A Store is never shed, because later Stores need it.
+    /// Whether the request has a timeout of at most this value. A Store and a proof of identity are never shed,
+    /// because the later requests of their connection need them.
     package func hasTimeoutNoLonger(than limitMilliseconds: UInt32) -> Bool {
         // Without a timeout it is 0: such a caller waits for ever.
-        timeoutMilliseconds &- 1 < limitMilliseconds && method != .store
+        timeoutMilliseconds &- 1 < limitMilliseconds && method != .store && method != .authenticate
+            && method != .introduce
     }
 }
 

@@ -292,6 +292,18 @@ struct AccessTests {
         )
     }
 
+    /// The requests behind it would be UNAUTHENTICATED, which no client retries.
+    @Test(arguments: [Method.authenticate, .introduce, .get])
+    func aProofOfIdentityIsNeverShed(method: Method) {
+        let frame = RequestFrame(
+            method: method,
+            requestID: 1,
+            timeoutMilliseconds: 1,
+            payload: .init(start: nil, count: 0)
+        )
+        #expect(frame.hasTimeoutNoLonger(than: .max) == (method == .get))
+    }
+
     @Test func anAdministrativeCallIsLoggedWithItsCaller() throws {
         let guarded = try GuardedServer("ops administer certificate")
         guarded.handler.accepted(connection: 7, from: "10.0.0.9")
