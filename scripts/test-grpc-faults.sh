@@ -3,8 +3,9 @@
 # and all nodes restart. No increment may be lost or doubled, no lock may have two owners, and the fault of one node may
 # cause no gap longer than 5 s. It first runs the examples, and the Ruby of docs/grpc.md. Needs root, and five minutes.
 #
-#   scripts/test-grpc-faults.sh [--save] [--note TEXT]
+#   scripts/test-grpc-faults.sh [--short] [--save] [--note TEXT]
 #
+# --short has one kill and one hang before the restarts.
 # --save writes docs/results/grpc-faults.md, and --note adds a sentence on the build or the machine to it.
 # SHARDKV_BINARY=PROGRAM is the server to test; without it one is built.
 set -euo pipefail

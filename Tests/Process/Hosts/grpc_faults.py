@@ -10,6 +10,7 @@ They take turns at the lock `turns`. The first owner of the lock `kept` never re
 """
 
 import argparse
+import itertools
 import re
 import shutil
 import signal
@@ -166,6 +167,7 @@ def check_locks(loads):
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--save", action="store_true")
+    parser.add_argument("--short", action="store_true")
     parser.add_argument("--note", default="")
     arguments = parser.parse_args()
     rows = []
@@ -184,11 +186,10 @@ def main():
         for load in loads:
             load.take()
         # A load stays with one node until that fails. So it meets at least one of the three faults of a kind.
-        for fault in FAULTS:
-            for node in NODES:
-                suffer(cluster, network, fault, node)
-                add_row(f"{node} {fault}")
-                assert not any(load.unknown for load in loads), "an outcome is unknown, although two nodes ran"
+        for fault, node in zip(FAULTS[:2], NODES) if arguments.short else itertools.product(FAULTS, NODES):
+            suffer(cluster, network, fault, node)
+            add_row(f"{node} {fault}")
+            assert not any(load.unknown for load in loads), "an outcome is unknown, although two nodes ran"
         longest = max(float(gap) for row in rows for gap in row[1:])
         for number, verb in ((signal.SIGTERM, "stopped"), (signal.SIGKILL, "killed")):
             restart_all(cluster, number)
@@ -211,7 +212,8 @@ def main():
             fencing tokens grew. A contended lock with a TTL of 90 s stayed with its first owner through all faults.
 
             The table has the longest time in which a counter did not move, in seconds; for the fault of one node the
-            limit is {MAX_GAP_SECONDS}. `scripts/test-grpc-faults.sh --save` wrote this page."""
+            limit is {MAX_GAP_SECONDS}. `scripts/test-grpc-faults.sh --save{' --short' * arguments.short}` wrote
+            this page."""
         save_page("grpc-faults.md", "Generated stubs through faults", text, ["fault", *commands], rows)
     if longest > MAX_GAP_SECONDS:
         sys.exit(f"a gap is longer than {MAX_GAP_SECONDS} s")
