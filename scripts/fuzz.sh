@@ -28,4 +28,5 @@ if [ -z "${SHARDKV_BINARY:-}" ]; then
     "${server[@]}" >&2
     SHARDKV_BINARY=$("${server[@]}" --show-bin-path)/shardkv
 fi
+export SHARDKV_BINARY
 exec "$("${driver[@]}" --show-bin-path)/Fuzz" --binary "$SHARDKV_BINARY" "$@"

@@ -9,7 +9,7 @@ from functools import partial
 from harness import eventually, flags, free_port, make_certificates
 from harness.processes import Resources
 from processes import Process, cores_for
-from programs import MeasureError
+from programs import MeasureError, shardkv
 from servers import Server, command_of, listed
 
 SLOTS = 16384
@@ -38,7 +38,7 @@ class Valkeys(Resources):
         with self.starting():
             folder = self.folder_or_temporary(None)
             if tls:
-                make_certificates(folder, "valkey@127.0.0.1")
+                make_certificates(folder, "valkey@127.0.0.1", program=shardkv())
                 options |= {"tls_cert_file": folder / "valkey.pem", "tls_key_file": folder / "valkey.key"}
                 options |= {"tls_ca_cert_file": folder / "ca.pem", "tls_auth_clients": "no"}
                 options |= {"tls_replication": "yes", "tls_cluster": "yes"}

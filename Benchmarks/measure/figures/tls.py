@@ -22,7 +22,7 @@ from pathlib import Path
 from cluster import one_node
 from harness import call, free_port, install, make_certificates
 from processes import Process
-from programs import VERSIONS, MeasureError, python_package
+from programs import VERSIONS, MeasureError, python_package, shardkv
 from report import Report
 from samples import in_turns, middle, ratios, spread
 from servers import Server, serving
@@ -46,7 +46,7 @@ def certificate() -> Iterator[tuple[str, str]]:
     """Its file, and that of its key."""
     install("openssl:openssl")
     with tempfile.TemporaryDirectory(prefix="shardkv-measure.") as folder:
-        make_certificates(Path(folder), "n1@127.0.0.1")
+        make_certificates(Path(folder), "n1@127.0.0.1", program=shardkv())
         yield f"{folder}/n1.pem", f"{folder}/n1.key"
 
 

@@ -236,8 +236,8 @@ def try_chart(engine):
     start_kubernetes(engine)
     nodes = [f"kv-{number}" for number in range(3)]
     certificates = folder / "certificates"
-    make_certificates(certificates, *(f"{n}@{n}.kv.store.svc.cluster.local" for n in nodes))
     program = engine.bundle / "rootfs/opt/shardkv/lib/shardkv/shardkv"
+    make_certificates(certificates, *(f"{n}@{n}.kv.store.svc.cluster.local" for n in nodes), program=program)
     token = run(program, "token", "admin", "--allow=read,write,administer", f"--file={certificates}/tokens").strip()
     files = ["ca.pem", "tokens", *(f"{node}.{kind}" for node in nodes for kind in ("pem", "key"))]
     run("kubectl", "create", "secret", "generic", "kv-tls", *(f"--from-file={certificates / file}" for file in files))

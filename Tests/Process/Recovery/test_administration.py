@@ -11,7 +11,10 @@ from harness import Cluster, HarnessError, Network, call
 
 @pytest.mark.skipif(not Network.is_available(), reason="needs root, for network namespaces")
 def test_a_token_and_one_address_are_enough() -> None:
-    with Network() as network, Cluster(4, policy={"shards": 8}, etcd_members=1, network=network, start=False) as cluster:
+    with (
+        Network() as network,
+        Cluster(4, policy={"shards": 8}, etcd_members=1, network=network, start=False) as cluster,
+    ):
         assert cluster.credentials
         assert cluster.etcd
         application = {"SHARDKV_TOKEN": cluster.credentials.add_token("application", "read,write")}

@@ -5,12 +5,12 @@ from __future__ import annotations
 import ssl
 from pathlib import Path
 
-from .programs import ROOT, call
+from .programs import call, server_program
 
 
-def make_certificates(folder: Path, *names: str) -> None:
+def make_certificates(folder: Path, *names: str, program: Path | None = None) -> None:
     """Writes NAME.pem and NAME.key for each NAME[@ADDRESS], and ca.pem unless the folder has it."""
-    call(ROOT / "scripts/make-certificates.sh", folder, *names)
+    call(program or server_program(), "setup", "certificates", folder, *names)
 
 
 class Credentials:
@@ -26,7 +26,7 @@ class Credentials:
 
     def add_node(self, name: str, host: str) -> dict[str, object]:
         """Returns the options of its server."""
-        make_certificates(self.folder, f"{name}@{host}")
+        make_certificates(self.folder, f"{name}@{host}", program=self._program)
         own = {"tls_certificate": self.folder / f"{name}.pem", "tls_key": self.folder / f"{name}.key"}
         return {"tokens": self._file, "tls_ca": self.authority, **own}
 
@@ -37,7 +37,7 @@ class Credentials:
 
     def add_certificate(self, name: str, permissions: str) -> None:
         """Makes a client's certificate, NAME.pem with NAME.key."""
-        make_certificates(self.folder, name)
+        make_certificates(self.folder, name, program=self._program)
         with self._file.open("a") as tokens:
             tokens.write(f"{name} {permissions} certificate\n")
 

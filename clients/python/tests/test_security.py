@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from fakes import eventually, hello, patient
 from harness import Cluster, Credentials, make_certificates
-from servers import shell, small_cluster
+from servers import BINARY, shell, small_cluster
 
 from shardkv import AsyncClient, Client, Options, ShardKVError
 from shardkv.frames import PREFACE, Frame, FrameType
@@ -117,6 +117,7 @@ def test_arguments_win_over_variables(
         assert client.get("color") == b"green"
 
 
+@pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the program that makes certificates")
 @pytest.mark.parametrize(
     "name, ca, is_trusted",
     [
