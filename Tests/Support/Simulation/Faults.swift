@@ -261,7 +261,7 @@ final class Faults {
         guard let node = gone.randomElement(using: &random), let name = anyNode() else { return }
         happened("recovery")
         let shard = random.number(1...scenario.shardCount)
-        let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
+        let request = RecoverRequest(shard: shard, without: node, isConfirmed: true, withoutDisks: node.isEmpty)
         // It takes effect later, perhaps also without an answer.
         cluster.judges?[shard].giveUp(node)
         cluster.send(request, from: name, to: name, timeoutMilliseconds: 1000) { [cluster] result in

@@ -101,7 +101,7 @@ extension SimulatedCluster {
     /// What `shardkv recover --yes` sends to each node. No name = `--without-disks`, which declares the
     /// volumes lost that are not mounted.
     func askToRecover(_ shard: Int, without node: String, on name: String) {
-        let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
+        let request = RecoverRequest(shard: shard, without: node, isConfirmed: true, withoutDisks: node.isEmpty)
         processes[name]?.answer(request, connection: 1 << 62, from: identity, timeoutMilliseconds: 1000) {
             [self] result in
             guard let response = try? result.get(), response.applies else { return }

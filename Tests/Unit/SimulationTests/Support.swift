@@ -72,7 +72,7 @@ extension SimulatedCluster {
     /// - Returns: what it says.
     func recover(_ shard: Int, without node: String, on name: String) -> String {
         var outcome: String?
-        let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
+        let request = RecoverRequest(shard: shard, without: node, isConfirmed: true, withoutDisks: node.isEmpty)
         send(request, from: name, to: name, timeoutMilliseconds: 1000) { result in
             switch result {
             case .success(let response): outcome = response.text
