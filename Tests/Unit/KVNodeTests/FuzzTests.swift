@@ -36,6 +36,13 @@ import Testing
                     server.now += 20_000
                     frames = server.exchange([])
                 }
+                if frames.isEmpty {
+                    // It names another node, which is not there.
+                    for sent in server.world.takeSent() where sent.method == method {
+                        sent.complete(.failure(.refused))
+                    }
+                    frames = server.exchange([])
+                }
                 #expect(frames.count == 1 && frames[0].header.requestID == number, "\(method.name)")
                 let status = frames.first.flatMap { StatusCode(rawValue: UInt8(truncatingIfNeeded: $0.header.code)) }
                 #expect(status != nil && status != .internal)

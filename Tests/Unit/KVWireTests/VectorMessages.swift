@@ -114,7 +114,8 @@ enum VectorMessages {
             condition: fields.condition,
             withVersion: fields.flag("with_version"),
             withOldValue: fields.flag("with_old_value"),
-            keepTTL: fields.flag("keep_ttl")
+            keepTTL: fields.flag("keep_ttl"),
+            requestID: fields.text("request_id")
         )
     }
 
