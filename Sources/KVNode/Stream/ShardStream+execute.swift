@@ -165,12 +165,13 @@ extension ShardStream {
         // An idle shard's floor stays low. A clock that is far behind must not work there, and fail under load.
         if write.hasRequestID, write.call.began &+ CallTimes.retention < wall.milliseconds { return tooOld(write) }
         if !hasEnoughMembers { return .notReady(shard: shard) }
-        let hasRoomForCall =
-            write.isNamedHere
-            || calls.bytes(with: write.call).map { [settings] in settings.budget.admitsCall(clientBytes: $0) } == true
-        return hasRoom && hasRoomForCall ? nil : .overloaded
+        guard hasRoom else { return .overloaded }
+        if write.isNamedHere { return nil }
+        guard let bytes = calls.bytes(with: write.call) else { return .overloaded }
+        return settings.budget.admitsCall(clientBytes: bytes) ? nil : .overloaded
     }
 
+    @inline(__always)
     private func tooOld(_ write: Write) -> Refusal {
         write.hasRequestID ? .forgotten(idTime: write.call.began) : .tooOld(floor: calls.floor)
     }
@@ -188,6 +189,7 @@ extension ShardStream {
     }
 
     /// Whether the tail and the view's count have room for another entry. Opening entries always fit.
+    @inline(__always)
     var hasRoom: Bool {
         settings.budget.admits(shardBytes: tail.count) && (last.count < .max - 1 << 24 || last.view < view)
     }

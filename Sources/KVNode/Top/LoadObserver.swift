@@ -10,7 +10,9 @@ struct LoadObserver {
     private let slowLog: SlowLog
     private var schedule: SamplingSchedule
     /// How long the requests of this pass have waited for the loop; 0 = not long.
-    var loopWaitMilliseconds: UInt64 = 0
+    var loopWaitMilliseconds: UInt64 = 0 { didSet { isLoopWaitNew = loopWaitMilliseconds > 0 } }
+    /// The next request of a client stands for all of this pass in the slow log.
+    private var isLoopWaitNew = false
 
     init(_ node: Node, access: AccessControl, seed: UInt64) {
         (self.node, self.access) = (node, access)
@@ -26,7 +28,7 @@ struct LoadObserver {
         now: MonotonicTime
     ) {
         if schedule.isDue() { sample(request.pointee, command(), now: now) }
-        if loopWaitMilliseconds > 0 { noteLoopWait(of: request.pointee, command(), now: now) }
+        if isLoopWaitNew { noteLoopWait(of: request.pointee, command(), now: now) }
     }
 
     /// To be called for each answer that was held.
@@ -54,9 +56,11 @@ struct LoadObserver {
     }
 
     @inline(never)
-    private func noteLoopWait(of request: RequestFrame, _ command: Command, now: MonotonicTime) {
+    private mutating func noteLoopWait(of request: RequestFrame, _ command: Command, now: MonotonicTime) {
+        if request.method.isForMembers { return }
+        isLoopWaitNew = false
         let milliseconds = loopWaitMilliseconds
-        guard !request.method.isForMembers, slowLog.wants(milliseconds: milliseconds, now: now) else { return }
+        guard slowLog.wants(milliseconds: milliseconds, now: now) else { return }
         let client = access.name(of: request.connection)
         slowLog.add(
             request.method,

@@ -6,7 +6,7 @@ import Synchronization
 /// Chooses which of a loop's requests are sampled: at random distances, and about 400 a second at most. A request that
 /// is not chosen costs a subtraction.
 struct SamplingSchedule {
-    private static let (leastInterval, samplesPerSecond) = (8, 400)
+    private static let (leastInterval, samplesPerSecond) = (32, 400)
 
     /// The mean distance between two samples, and so the number of requests for which each one stands.
     private(set) var interval = SamplingSchedule.leastInterval

@@ -34,9 +34,10 @@ def top(cluster: Cluster) -> Any:
 
 
 @pytest.mark.parametrize(
-    ("keys", "departures"), [(5000, SMALL), pytest.param(1_000_000, {}, marks=pytest.mark.long, id="million")]
+    ("keys", "one_in", "departures"),
+    [(5000, 3, SMALL), pytest.param(1_000_000, 20, {}, marks=pytest.mark.long, id="million")],
 )
-def test_top_names_a_hot_key_its_client_and_a_large_prefix(keys: int, departures: dict[str, Any]) -> None:
+def test_top_names_a_hot_key_its_client_and_a_large_prefix(keys: int, one_in: int, departures: dict[str, Any]) -> None:
     with Cluster(start=False, **departures) as cluster:
         shop = start_shop(cluster)
         for first in range(0, keys, 5000):
@@ -45,8 +46,8 @@ def test_top_names_a_hot_key_its_client_and_a_large_prefix(keys: int, departures
         for first in range(0, keys // 50, 100):
             shop.set_many({f"shop:cart:{number}": cart for number in range(first, first + 100)}, ttl=3600)
         began = time.monotonic()
-        for _ in range(500):
-            shop.get_many(["shop:hot", *(f"shop:session:{random.randrange(keys)}" for _ in range(19))])
+        for _ in range(1500):
+            shop.get_many(["shop:hot", *(f"shop:session:{random.randrange(keys)}" for _ in range(one_in - 1))])
         report = top(cluster)
         print(f"{time.monotonic() - began:.1f} s after the first read:\n{cluster.run('top', '--rows', 3)}")
         assert report["keys"][0]["key"] == "shop:hot"

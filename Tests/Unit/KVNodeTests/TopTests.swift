@@ -11,13 +11,13 @@ struct TopTests {
         server.handler.accepted(connection: 1, from: "10.0.0.9")
         let hot = server.key(shard: 3)
         for second in 0..<10 {
-            let keys = (0..<2000).map { $0 % 16 == 0 ? hot : Array("cold \(second) \($0)".utf8) }
+            let keys = (0..<2000).map { $0 % 4 == 0 ? hot : Array("cold \(second) \($0)".utf8) }
             _ = server.exchange(keys.flatMap { Server.frame(.get, 1, GetRequest(key: $0).encoded()) })
             server.now += 999
         }
         let top = try server.call(GetTopRequest())
         #expect((1800...2200).contains(top.requestsPerSecond) && top.clients.map(\.address) == ["10.0.0.9"])
-        #expect(top.keys.map(\.key) == [hot] && (90...160).contains(top.keys[0].requestsPerSecond))
+        #expect(top.keys.map(\.key) == [hot] && (400...600).contains(top.keys[0].requestsPerSecond))
         server.now += 10_000
         #expect(try server.call(GetTopRequest()).keys.isEmpty)
     }
@@ -34,7 +34,7 @@ struct TopTests {
             schedule.adapt(now: now)
             return samples
         }
-        let counts = [100_000, 100_000, 800, 800].map(samples(ofRequests:))
+        let counts = [100_000, 100_000, 3200, 3200].map(samples(ofRequests:))
         #expect((300...500).contains(counts[1]) && (70...130).contains(counts[3]))
     }
 
