@@ -161,7 +161,8 @@ extension ProcessTests {
         @Test(arguments: [[1, 2], [2, 1]]) func aReplicaWithoutADiskTakesOnlyTheLevelMemory(owners: [Int]) async throws
         {
             let cluster = try Cluster.minimal(nodes: 2, shards: [owners], starts: false)
-            try cluster.start("n1", options: ["--data-dir", cluster.dataPath("n1")])
+            // Either node may be the first, which sets the cluster's level.
+            try cluster.start("n1", options: ["--data-dir", cluster.dataPath("n1"), "--durability", "memory"])
             try cluster.start("n2")
             try await cluster.waitReady()
             for command in [["set", "k", "2"], ["delete", "k"], ["incr", "k"], ["set", "k", "2", "--node=n2"]] {
