@@ -269,8 +269,9 @@ package final class NodeConnections: RequestSender {
                 let isAtGateway = isGateway || pool !== self
                 if error.code == .deadlineExceeded {
                     candidates.append((pool, true, isRedial))
-                } else if isAtGateway, wasSilent, !isRedial {
+                } else if isGateway ? wasSilent && !isRedial : isAtGateway && (wasSilent || isRedial) {
                     // A load balancer may have chosen a hung node, and may choose another one after the back-off.
+                    // The map can come from another address, but a node must not be blamed for that choice.
                     try? await Task.sleep(for: .milliseconds(2 * ConnectBackoff.firstMilliseconds))
                     candidates.append((pool, false, true))
                 } else {

@@ -28,7 +28,8 @@ class Cluster:
     def __init__(self, addresses):
         self.nodes = [kv_pb2_grpc.KvStub(connect(address)) for address in addresses]
         self.current = secrets.randbelow(len(self.nodes))
-        self.metadata = [("authorization", f"Bearer {token}")] if (token := os.environ.get("SHARDKV_TOKEN")) else []
+        token = os.environ.get("SHARDKV_TOKEN", "").strip()
+        self.metadata = [("authorization", f"Bearer {token}")] if token else []
 
     def call(self, method, request):
         """Tries one node after another, for 1 s each. A write takes effect once; after an error, once or not at all."""

@@ -135,7 +135,8 @@ final class Watcher: Waiter {
             // It gets no change, because its token may be revoked.
             if interruption == .callerLeft { poll.address.send(RPCError(.cancelled, "the watch is cancelled")) }
             if interruption == .askAgain {
-                hasBegun ? poll.address.send(WatchResponse(cursor: cursor)) : poll.address.send(notReady(parts[0]))
+                let unchanged = WatchResponse(cursor: cursor, isExistingComplete: !poll.wasCopying)
+                hasBegun ? poll.address.send(unchanged) : poll.address.send(notReady(parts[0]))
             }
             return end()
         }

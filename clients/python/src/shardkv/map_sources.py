@@ -134,6 +134,7 @@ class MapServers(MapSource):
     """The servers' own map, for clients that are given addresses only."""
 
     ASK_SECONDS = 1.0
+    SILENT_SECONDS, PAUSE_SECONDS = 0.5, 0.05
 
     def __init__(self, addresses: Sequence[str], is_routed: bool = False) -> None:
         self._is_routed = is_routed
@@ -146,7 +147,19 @@ class MapServers(MapSource):
         cluster.set_seeds(self._addresses, self._is_routed)
 
     async def fetch(self, link: Link, deadline: float) -> None:
-        """Asks one node after the other, each for its share of the time."""
+        """A load balancer may choose a hung node, so after a silence the addresses are tried until the deadline."""
+        silent_at = time.monotonic() + self.SILENT_SECONDS
+        failures = latest = await self._ask_each(link, deadline)
+        while latest and silent_at < time.monotonic() < deadline - self.SILENT_SECONDS and not link.cluster.is_closed:
+            pause = Waiter()
+            pause.due = 1
+            await link.wait(pause, time.monotonic() + self.PAUSE_SECONDS)
+            latest = await self._ask_each(link, deadline)
+        if latest:
+            raise ClientClosedError("the client was closed") if link.cluster.is_closed else failure_of(failures)
+
+    async def _ask_each(self, link: Link, deadline: float) -> list[ReplicaFailure]:
+        """Asks one node after the other, each for its share of the time. Returns no failures if one has answered."""
         failures = []
         for number, name in enumerate(sorted(self._addresses, key=link.cluster.fallback.is_unreachable)):
             share = (deadline - time.monotonic()) / (len(self._addresses) - number)
@@ -166,8 +179,8 @@ class MapServers(MapSource):
                 raise ShardMapError(error.faults, f"of {name}") from error.__cause__
             else:
                 self._ask_at = time.monotonic() + self.ASK_SECONDS
-                return
-        raise ClientClosedError("the client was closed") if link.cluster.is_closed else failure_of(failures)
+                return []
+        return failures
 
     def look(self, link: Link) -> None:
         if time.monotonic() < self._ask_at or not link.cluster.has_map:
