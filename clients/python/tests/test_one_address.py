@@ -102,6 +102,15 @@ async def balancer(ports: Iterable[int]) -> AsyncIterator[str]:
             yield f"shardkv://127.0.0.2:{server.sockets[0].getsockname()[1]}"
 
 
+async def test_the_first_call_gets_past_a_hung_backend(cluster: FakeCluster) -> None:
+    async with cluster, seed_of(cluster) as (seed, _), seed_of(cluster) as (hung, _):
+        hung.hello = None
+        async with balancer([hung.port, seed.port]) as url:
+            client = AsyncClient(url, options=patient(connect_timeout=1))
+            async with client:
+                assert await client.get("key") is None
+
+
 @pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the server's program")
 async def test_the_reference_cluster_through_a_failover(monkeypatch: pytest.MonkeyPatch) -> None:
     """One client loses the node that routes for it, and the other only primaries."""
