@@ -70,7 +70,7 @@ package struct EtcdMonitor: Sendable {
 
     private static func failure(of voter: EtcdAnswer.Member, _ replies: Replies) -> String? {
         if let status = replies.values.compactMap(\.answer).first(where: { $0.header?.memberId == voter.id }) {
-            return status.leader == nil ? "it has no leader" : nil
+            return status.leader == nil ? "it runs, but has no leader until it reaches most members" : nil
         }
         guard let reply = voter.endpoints.compactMap({ replies[$0] }).first else { return "it has never started" }
         switch reply {

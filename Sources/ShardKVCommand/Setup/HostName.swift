@@ -17,8 +17,21 @@ struct HostName: RawRepresentable, Codable, Hashable, CustomStringConvertible {
     }
 
     static func parse(_ text: String) throws -> HostName {
-        if let name = HostName(rawValue: text) { return name }
+        let canonical = canonicalIPv6(text) ?? text
+        if canonical == "0.0.0.0" || canonical == "::" {
+            throw ValidationError("'\(text)' names no host; give the address at which the others reach it")
+        }
+        if let name = HostName(rawValue: canonical) { return name }
         throw ValidationError("'\(text)' is neither a DNS name nor an IP address; give it without a port or a user")
+    }
+
+    /// One address has many spellings. Nil = the text is no IPv6 address.
+    private static func canonicalIPv6(_ text: String) -> String? {
+        var address = in6_addr()
+        guard inet_pton(AF_INET6, text, &address) == 1 else { return nil }
+        return withUnsafeTemporaryAllocation(of: CChar.self, capacity: Int(INET6_ADDRSTRLEN)) { room in
+            inet_ntop(AF_INET6, &address, room.baseAddress, socklen_t(room.count)).map { String(cString: $0) }
+        }
     }
 
     var isAddress: Bool {
