@@ -128,7 +128,7 @@ def try_cluster(part, engine, nodes, client, memory, ready_path):
     shardkv("set", "color", "green", "--timeout=30s")
     assert admin(nodes[0], "/may-stop?wait=60") == f"{nodes[0]} may stop\n"
     report(part, "three nodes form a cluster without a map file, as a user other than root, on a read-only root")
-    limits = re.findall(r"\nshardkv_(?:connection_)?memory_limit_bytes (\S+)", admin(nodes[0], "/metrics"))
+    limits = re.findall(r"\nshardkv_memory_budget_bytes (\S+)", admin(nodes[0], "/metrics"))
     assert sum(map(float, limits)) == memory * 3 / 4, limits
     report(part, f"a node takes three quarters of its container's {memory >> 20} MiB")
     engine.stop(nodes[1], by="KILL")
