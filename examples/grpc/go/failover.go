@@ -46,7 +46,7 @@ func (c *Cluster) Invoke(ctx context.Context, method string, in, out any, option
 	for turn, end := c.calls.Load(), time.Now().Add(15*time.Second); ; turn++ {
 		attempt, cancel := context.WithTimeout(withToken(ctx), time.Second)
 		err := c.nodes[int(turn)%len(c.nodes)].Invoke(attempt, method, request.Interface(), out, options...)
-		if cancel(); !isTransient(err) || ctx.Err() != nil || time.Now().After(end) {
+		if cancel(); !isTransient(status.Code(err), err) || ctx.Err() != nil || time.Now().After(end) {
 			return err
 		}
 		c.calls.Store(turn + 1)
@@ -64,8 +64,8 @@ func withToken(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", strings.TrimSpace("Bearer "+os.Getenv("SHARDKV_TOKEN")))
 }
 
-func isTransient(err error) bool {
-	code, isBusy := status.Code(err), len(status.Convert(err).Details()) > 1 // Unlike a full server, it adds a RetryInfo.
+// isTransient tells a busy server from a full one by its second error detail, a RetryInfo.
+func isTransient(code codes.Code, err error) bool {
 	return code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Canceled ||
-		code == codes.Internal || code == codes.ResourceExhausted && isBusy
+		code == codes.Internal || code == codes.ResourceExhausted && len(status.Convert(err).Details()) > 1
 }

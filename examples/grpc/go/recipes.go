@@ -95,7 +95,7 @@ func Watch(ctx context.Context, store kvpb.KvClient, prefix []byte, see func(map
 		}
 	}
 	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
-		if err := follow(); err != io.EOF && !isTransient(err) {
+		if err := follow(); err != io.EOF && !isTransient(status.Code(err), err) {
 			return err
 		}
 	}
