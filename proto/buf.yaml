@@ -8,17 +8,13 @@ lint:
   use: [STANDARD]
   ignore_only:
     # The original interface fixes the package `kv` and the service `Kv`, which are in the path of every gRPC call.
-    # The other files share that package, and name their services in the same way.
+    # The other files share that package.
     PACKAGE_DIRECTORY_MATCH: [kv.proto, admin.proto, peer.proto]
     PACKAGE_VERSION_SUFFIX: [kv.proto, admin.proto, peer.proto]
-    SERVICE_SUFFIX: [kv.proto, admin.proto, peer.proto]
+    SERVICE_SUFFIX: [kv.proto]
     # Writes share WriteResponse, the result that replicas keep for a retry. ReplicateSet and PassOn carry a Set, and
     # WatchStream a Watch. GetPolicy and ChangePolicy both return Policy.
     RPC_REQUEST_RESPONSE_UNIQUE: [kv.proto, admin.proto, peer.proto]
     RPC_REQUEST_STANDARD_NAME: [kv.proto, peer.proto]
     # As above. Also, GetView and ChangeSettings return View and Settings, which other messages contain.
     RPC_RESPONSE_STANDARD_NAME: [kv.proto, admin.proto, peer.proto]
-    # The Swift cases are generated from these names, and protoc-c adds the enum's name itself.
-    ENUM_VALUE_PREFIX: [kv.proto, admin.proto]
-    # Zero has a meaning, such as Durability.OF_SERVER, which an omitted or unknown value gets.
-    ENUM_ZERO_VALUE_SUFFIX: [kv.proto, admin.proto]

@@ -58,6 +58,14 @@ FIELD_NAMES = {
     "WatchResponse.existing_complete": "isExistingComplete",
     "WriteResponse.condition_failed": "isConditionFailed",
 }
+# What an omitted enum field means.
+CASE_NAMES = {
+    "DURABILITY_UNSPECIFIED": "ofServer",
+    "PART_UNSPECIFIED": "records",
+    "PLACEMENT_MODE_UNSPECIFIED": "sameMode",
+    "RECOVERY_OUTCOME_UNSPECIFIED": "noRecovery",
+    "SHARD_STATE_UNSPECIFIED": "absent",
+}
 FIELD_TYPES = {
     "ConnectionUsage.bytes": "Int",
     "ConnectionUsage.ended_for_memory": "Int",
@@ -349,7 +357,12 @@ def message(statement, types):
 def enum(statement):
     """An enum outside of a message is public, so that other modules can inline its conversion."""
     access, inlinable = ("package", "") if "." in statement.path else ("public", "@inlinable ")
-    values = [(value, camel(value.words[0]), value.words[1]) for value in statement.body if value.words[0].isupper()]
+    prefix = snake(statement.words[1]).upper() + "_"
+    values = [
+        (value, CASE_NAMES.get(value.words[0]) or camel(value.words[0].removeprefix(prefix)), value.words[1])
+        for value in statement.body
+        if value.words[0].isupper()
+    ]
     cases = [f"case {number}: self = .{name}" for _, name, number in values[1:]]
     lines = [
         *(line for value, name, number in values for line in [*value.documentation(), f"case {name} = {number}"]),

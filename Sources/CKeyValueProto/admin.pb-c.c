@@ -3767,22 +3767,22 @@ const ProtobufCMessageDescriptor kv__raise_versions_response__descriptor =
 };
 static const ProtobufCEnumValue kv__shard_state__enum_values_by_number[5] =
 {
-  { "ABSENT", "KV__SHARD_STATE__ABSENT", 0 },
-  { "JOINING", "KV__SHARD_STATE__JOINING", 1 },
-  { "SERVING", "KV__SHARD_STATE__SERVING", 2 },
-  { "LEAVING", "KV__SHARD_STATE__LEAVING", 3 },
-  { "WAITING", "KV__SHARD_STATE__WAITING", 4 },
+  { "SHARD_STATE_UNSPECIFIED", "KV__SHARD_STATE__SHARD_STATE_UNSPECIFIED", 0 },
+  { "SHARD_STATE_JOINING", "KV__SHARD_STATE__SHARD_STATE_JOINING", 1 },
+  { "SHARD_STATE_SERVING", "KV__SHARD_STATE__SHARD_STATE_SERVING", 2 },
+  { "SHARD_STATE_LEAVING", "KV__SHARD_STATE__SHARD_STATE_LEAVING", 3 },
+  { "SHARD_STATE_WAITING", "KV__SHARD_STATE__SHARD_STATE_WAITING", 4 },
 };
 static const ProtobufCIntRange kv__shard_state__value_ranges[] = {
 {0, 0},{0, 5}
 };
 static const ProtobufCEnumValueIndex kv__shard_state__enum_values_by_name[5] =
 {
-  { "ABSENT", 0 },
-  { "JOINING", 1 },
-  { "LEAVING", 3 },
-  { "SERVING", 2 },
-  { "WAITING", 4 },
+  { "SHARD_STATE_JOINING", 1 },
+  { "SHARD_STATE_LEAVING", 3 },
+  { "SHARD_STATE_SERVING", 2 },
+  { "SHARD_STATE_UNSPECIFIED", 0 },
+  { "SHARD_STATE_WAITING", 4 },
 };
 const ProtobufCEnumDescriptor kv__shard_state__descriptor =
 {
@@ -3801,18 +3801,18 @@ const ProtobufCEnumDescriptor kv__shard_state__descriptor =
 };
 static const ProtobufCEnumValue kv__placement_mode__enum_values_by_number[3] =
 {
-  { "SAME_MODE", "KV__PLACEMENT_MODE__SAME_MODE", 0 },
-  { "PLANNED", "KV__PLACEMENT_MODE__PLANNED", 1 },
-  { "FILE", "KV__PLACEMENT_MODE__FILE", 2 },
+  { "PLACEMENT_MODE_UNSPECIFIED", "KV__PLACEMENT_MODE__PLACEMENT_MODE_UNSPECIFIED", 0 },
+  { "PLACEMENT_MODE_PLANNED", "KV__PLACEMENT_MODE__PLACEMENT_MODE_PLANNED", 1 },
+  { "PLACEMENT_MODE_FILE", "KV__PLACEMENT_MODE__PLACEMENT_MODE_FILE", 2 },
 };
 static const ProtobufCIntRange kv__placement_mode__value_ranges[] = {
 {0, 0},{0, 3}
 };
 static const ProtobufCEnumValueIndex kv__placement_mode__enum_values_by_name[3] =
 {
-  { "FILE", 2 },
-  { "PLANNED", 1 },
-  { "SAME_MODE", 0 },
+  { "PLACEMENT_MODE_FILE", 2 },
+  { "PLACEMENT_MODE_PLANNED", 1 },
+  { "PLACEMENT_MODE_UNSPECIFIED", 0 },
 };
 const ProtobufCEnumDescriptor kv__placement_mode__descriptor =
 {
@@ -3831,26 +3831,26 @@ const ProtobufCEnumDescriptor kv__placement_mode__descriptor =
 };
 static const ProtobufCEnumValue kv__recovery_outcome__enum_values_by_number[7] =
 {
-  { "NO_RECOVERY", "KV__RECOVERY_OUTCOME__NO_RECOVERY", 0 },
-  { "NOTHING_LOST", "KV__RECOVERY_OUTCOME__NOTHING_LOST", 1 },
-  { "STILL_WAITS", "KV__RECOVERY_OUTCOME__STILL_WAITS", 2 },
-  { "RECENT_WRITES_LOST", "KV__RECOVERY_OUTCOME__RECENT_WRITES_LOST", 3 },
-  { "OLDER_COPY", "KV__RECOVERY_OUTCOME__OLDER_COPY", 4 },
-  { "INCOMPLETE_COPY", "KV__RECOVERY_OUTCOME__INCOMPLETE_COPY", 5 },
-  { "ALL_LOST", "KV__RECOVERY_OUTCOME__ALL_LOST", 6 },
+  { "RECOVERY_OUTCOME_UNSPECIFIED", "KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_UNSPECIFIED", 0 },
+  { "RECOVERY_OUTCOME_NOTHING_LOST", "KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_NOTHING_LOST", 1 },
+  { "RECOVERY_OUTCOME_STILL_WAITS", "KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_STILL_WAITS", 2 },
+  { "RECOVERY_OUTCOME_RECENT_WRITES_LOST", "KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_RECENT_WRITES_LOST", 3 },
+  { "RECOVERY_OUTCOME_OLDER_COPY", "KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_OLDER_COPY", 4 },
+  { "RECOVERY_OUTCOME_INCOMPLETE_COPY", "KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_INCOMPLETE_COPY", 5 },
+  { "RECOVERY_OUTCOME_ALL_LOST", "KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_ALL_LOST", 6 },
 };
 static const ProtobufCIntRange kv__recovery_outcome__value_ranges[] = {
 {0, 0},{0, 7}
 };
 static const ProtobufCEnumValueIndex kv__recovery_outcome__enum_values_by_name[7] =
 {
-  { "ALL_LOST", 6 },
-  { "INCOMPLETE_COPY", 5 },
-  { "NOTHING_LOST", 1 },
-  { "NO_RECOVERY", 0 },
-  { "OLDER_COPY", 4 },
-  { "RECENT_WRITES_LOST", 3 },
-  { "STILL_WAITS", 2 },
+  { "RECOVERY_OUTCOME_ALL_LOST", 6 },
+  { "RECOVERY_OUTCOME_INCOMPLETE_COPY", 5 },
+  { "RECOVERY_OUTCOME_NOTHING_LOST", 1 },
+  { "RECOVERY_OUTCOME_OLDER_COPY", 4 },
+  { "RECOVERY_OUTCOME_RECENT_WRITES_LOST", 3 },
+  { "RECOVERY_OUTCOME_STILL_WAITS", 2 },
+  { "RECOVERY_OUTCOME_UNSPECIFIED", 0 },
 };
 const ProtobufCEnumDescriptor kv__recovery_outcome__descriptor =
 {
@@ -3867,7 +3867,7 @@ const ProtobufCEnumDescriptor kv__recovery_outcome__descriptor =
   kv__recovery_outcome__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor kv__admin__method_descriptors[8] =
+static const ProtobufCMethodDescriptor kv__admin_service__method_descriptors[8] =
 {
   { "GetStatus", &kv__get_status_request__descriptor, &kv__get_status_response__descriptor },
   { "Recover", &kv__recover_request__descriptor, &kv__recover_response__descriptor },
@@ -3878,7 +3878,7 @@ static const ProtobufCMethodDescriptor kv__admin__method_descriptors[8] =
   { "ChangePolicy", &kv__change_policy_request__descriptor, &kv__policy__descriptor },
   { "GetPlan", &kv__get_plan_request__descriptor, &kv__get_plan_response__descriptor },
 };
-const unsigned kv__admin__method_indices_by_name[] = {
+const unsigned kv__admin_service__method_indices_by_name[] = {
   6,        /* ChangePolicy */
   3,        /* ChangeSettings */
   7,        /* GetPlan */
@@ -3888,85 +3888,85 @@ const unsigned kv__admin__method_indices_by_name[] = {
   2,        /* RaiseVersions */
   1         /* Recover */
 };
-const ProtobufCServiceDescriptor kv__admin__descriptor =
+const ProtobufCServiceDescriptor kv__admin_service__descriptor =
 {
   PROTOBUF_C__SERVICE_DESCRIPTOR_MAGIC,
-  "kv.Admin",
-  "Admin",
-  "Kv__Admin",
+  "kv.AdminService",
+  "AdminService",
+  "Kv__AdminService",
   "kv",
   8,
-  kv__admin__method_descriptors,
-  kv__admin__method_indices_by_name
+  kv__admin_service__method_descriptors,
+  kv__admin_service__method_indices_by_name
 };
-void kv__admin__get_status(ProtobufCService *service,
-                           const Kv__GetStatusRequest *input,
-                           Kv__GetStatusResponse_Closure closure,
-                           void *closure_data)
+void kv__admin_service__get_status(ProtobufCService *service,
+                                   const Kv__GetStatusRequest *input,
+                                   Kv__GetStatusResponse_Closure closure,
+                                   void *closure_data)
 {
-  assert(service->descriptor == &kv__admin__descriptor);
+  assert(service->descriptor == &kv__admin_service__descriptor);
   service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__admin__recover(ProtobufCService *service,
-                        const Kv__RecoverRequest *input,
-                        Kv__RecoverResponse_Closure closure,
-                        void *closure_data)
-{
-  assert(service->descriptor == &kv__admin__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__admin__raise_versions(ProtobufCService *service,
-                               const Kv__RaiseVersionsRequest *input,
-                               Kv__RaiseVersionsResponse_Closure closure,
-                               void *closure_data)
-{
-  assert(service->descriptor == &kv__admin__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__admin__change_settings(ProtobufCService *service,
-                                const Kv__ChangeSettingsRequest *input,
-                                Kv__Settings_Closure closure,
+void kv__admin_service__recover(ProtobufCService *service,
+                                const Kv__RecoverRequest *input,
+                                Kv__RecoverResponse_Closure closure,
                                 void *closure_data)
 {
-  assert(service->descriptor == &kv__admin__descriptor);
+  assert(service->descriptor == &kv__admin_service__descriptor);
+  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__admin_service__raise_versions(ProtobufCService *service,
+                                       const Kv__RaiseVersionsRequest *input,
+                                       Kv__RaiseVersionsResponse_Closure closure,
+                                       void *closure_data)
+{
+  assert(service->descriptor == &kv__admin_service__descriptor);
+  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__admin_service__change_settings(ProtobufCService *service,
+                                        const Kv__ChangeSettingsRequest *input,
+                                        Kv__Settings_Closure closure,
+                                        void *closure_data)
+{
+  assert(service->descriptor == &kv__admin_service__descriptor);
   service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__admin__get_top(ProtobufCService *service,
-                        const Kv__GetTopRequest *input,
-                        Kv__GetTopResponse_Closure closure,
-                        void *closure_data)
+void kv__admin_service__get_top(ProtobufCService *service,
+                                const Kv__GetTopRequest *input,
+                                Kv__GetTopResponse_Closure closure,
+                                void *closure_data)
 {
-  assert(service->descriptor == &kv__admin__descriptor);
+  assert(service->descriptor == &kv__admin_service__descriptor);
   service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__admin__get_policy(ProtobufCService *service,
-                           const Kv__GetPolicyRequest *input,
-                           Kv__Policy_Closure closure,
-                           void *closure_data)
+void kv__admin_service__get_policy(ProtobufCService *service,
+                                   const Kv__GetPolicyRequest *input,
+                                   Kv__Policy_Closure closure,
+                                   void *closure_data)
 {
-  assert(service->descriptor == &kv__admin__descriptor);
+  assert(service->descriptor == &kv__admin_service__descriptor);
   service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__admin__change_policy(ProtobufCService *service,
-                              const Kv__ChangePolicyRequest *input,
-                              Kv__Policy_Closure closure,
-                              void *closure_data)
+void kv__admin_service__change_policy(ProtobufCService *service,
+                                      const Kv__ChangePolicyRequest *input,
+                                      Kv__Policy_Closure closure,
+                                      void *closure_data)
 {
-  assert(service->descriptor == &kv__admin__descriptor);
+  assert(service->descriptor == &kv__admin_service__descriptor);
   service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__admin__get_plan(ProtobufCService *service,
-                         const Kv__GetPlanRequest *input,
-                         Kv__GetPlanResponse_Closure closure,
-                         void *closure_data)
+void kv__admin_service__get_plan(ProtobufCService *service,
+                                 const Kv__GetPlanRequest *input,
+                                 Kv__GetPlanResponse_Closure closure,
+                                 void *closure_data)
 {
-  assert(service->descriptor == &kv__admin__descriptor);
+  assert(service->descriptor == &kv__admin_service__descriptor);
   service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__admin__init (Kv__Admin_Service *service,
-                      Kv__Admin_ServiceDestroy destroy)
+void kv__admin_service__init (Kv__AdminService_Service *service,
+                              Kv__AdminService_ServiceDestroy destroy)
 {
   protobuf_c_service_generated_init (&service->base,
-                                     &kv__admin__descriptor,
+                                     &kv__admin_service__descriptor,
                                      (ProtobufCServiceDestroy) destroy);
 }

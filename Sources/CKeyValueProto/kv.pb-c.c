@@ -3616,18 +3616,18 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor =
 };
 static const ProtobufCEnumValue kv__shard_copy__part__enum_values_by_number[3] =
 {
-  { "RECORDS", "KV__SHARD_COPY__PART__RECORDS", 0 },
-  { "DIGESTS", "KV__SHARD_COPY__PART__DIGESTS", 1 },
-  { "CALLS", "KV__SHARD_COPY__PART__CALLS", 2 },
+  { "PART_UNSPECIFIED", "KV__SHARD_COPY__PART__PART_UNSPECIFIED", 0 },
+  { "PART_DIGESTS", "KV__SHARD_COPY__PART__PART_DIGESTS", 1 },
+  { "PART_CALLS", "KV__SHARD_COPY__PART__PART_CALLS", 2 },
 };
 static const ProtobufCIntRange kv__shard_copy__part__value_ranges[] = {
 {0, 0},{0, 3}
 };
 static const ProtobufCEnumValueIndex kv__shard_copy__part__enum_values_by_name[3] =
 {
-  { "CALLS", 2 },
-  { "DIGESTS", 1 },
-  { "RECORDS", 0 },
+  { "PART_CALLS", 2 },
+  { "PART_DIGESTS", 1 },
+  { "PART_UNSPECIFIED", 0 },
 };
 const ProtobufCEnumDescriptor kv__shard_copy__part__descriptor =
 {
@@ -4517,20 +4517,20 @@ const ProtobufCMessageDescriptor kv__member__descriptor =
 };
 static const ProtobufCEnumValue kv__durability__enum_values_by_number[4] =
 {
-  { "OF_SERVER", "KV__DURABILITY__OF_SERVER", 0 },
-  { "DURABLE", "KV__DURABILITY__DURABLE", 1 },
-  { "LOGGED", "KV__DURABILITY__LOGGED", 2 },
-  { "MEMORY", "KV__DURABILITY__MEMORY", 3 },
+  { "DURABILITY_UNSPECIFIED", "KV__DURABILITY__DURABILITY_UNSPECIFIED", 0 },
+  { "DURABILITY_DURABLE", "KV__DURABILITY__DURABILITY_DURABLE", 1 },
+  { "DURABILITY_LOGGED", "KV__DURABILITY__DURABILITY_LOGGED", 2 },
+  { "DURABILITY_MEMORY", "KV__DURABILITY__DURABILITY_MEMORY", 3 },
 };
 static const ProtobufCIntRange kv__durability__value_ranges[] = {
 {0, 0},{0, 4}
 };
 static const ProtobufCEnumValueIndex kv__durability__enum_values_by_name[4] =
 {
-  { "DURABLE", 1 },
-  { "LOGGED", 2 },
-  { "MEMORY", 3 },
-  { "OF_SERVER", 0 },
+  { "DURABILITY_DURABLE", 1 },
+  { "DURABILITY_LOGGED", 2 },
+  { "DURABILITY_MEMORY", 3 },
+  { "DURABILITY_UNSPECIFIED", 0 },
 };
 const ProtobufCEnumDescriptor kv__durability__descriptor =
 {

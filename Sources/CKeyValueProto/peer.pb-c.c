@@ -1873,7 +1873,7 @@ const ProtobufCMessageDescriptor kv__get_commits_response__descriptor =
   (ProtobufCMessageInit) kv__get_commits_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor kv__peer__method_descriptors[7] =
+static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[7] =
 {
   { "Introduce", &kv__introduce_request__descriptor, &kv__introduce_response__descriptor },
   { "Heartbeat", &kv__heartbeat_request__descriptor, &kv__heartbeat_response__descriptor },
@@ -1883,7 +1883,7 @@ static const ProtobufCMethodDescriptor kv__peer__method_descriptors[7] =
   { "GetPositions", &kv__get_positions_request__descriptor, &kv__get_positions_response__descriptor },
   { "GetCommits", &kv__get_commits_request__descriptor, &kv__get_commits_response__descriptor },
 };
-const unsigned kv__peer__method_indices_by_name[] = {
+const unsigned kv__peer_service__method_indices_by_name[] = {
   3,        /* Gather */
   6,        /* GetCommits */
   5,        /* GetPositions */
@@ -1892,77 +1892,77 @@ const unsigned kv__peer__method_indices_by_name[] = {
   4,        /* PassOn */
   2         /* Store */
 };
-const ProtobufCServiceDescriptor kv__peer__descriptor =
+const ProtobufCServiceDescriptor kv__peer_service__descriptor =
 {
   PROTOBUF_C__SERVICE_DESCRIPTOR_MAGIC,
-  "kv.Peer",
-  "Peer",
-  "Kv__Peer",
+  "kv.PeerService",
+  "PeerService",
+  "Kv__PeerService",
   "kv",
   7,
-  kv__peer__method_descriptors,
-  kv__peer__method_indices_by_name
+  kv__peer_service__method_descriptors,
+  kv__peer_service__method_indices_by_name
 };
-void kv__peer__introduce(ProtobufCService *service,
-                         const Kv__IntroduceRequest *input,
-                         Kv__IntroduceResponse_Closure closure,
-                         void *closure_data)
+void kv__peer_service__introduce(ProtobufCService *service,
+                                 const Kv__IntroduceRequest *input,
+                                 Kv__IntroduceResponse_Closure closure,
+                                 void *closure_data)
 {
-  assert(service->descriptor == &kv__peer__descriptor);
+  assert(service->descriptor == &kv__peer_service__descriptor);
   service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__peer__heartbeat(ProtobufCService *service,
-                         const Kv__HeartbeatRequest *input,
-                         Kv__HeartbeatResponse_Closure closure,
-                         void *closure_data)
+void kv__peer_service__heartbeat(ProtobufCService *service,
+                                 const Kv__HeartbeatRequest *input,
+                                 Kv__HeartbeatResponse_Closure closure,
+                                 void *closure_data)
 {
-  assert(service->descriptor == &kv__peer__descriptor);
+  assert(service->descriptor == &kv__peer_service__descriptor);
   service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__peer__store(ProtobufCService *service,
-                     const Kv__StoreRequest *input,
-                     Kv__StoreResponse_Closure closure,
-                     void *closure_data)
-{
-  assert(service->descriptor == &kv__peer__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__peer__gather(ProtobufCService *service,
-                      const Kv__GatherRequest *input,
-                      Kv__GatherResponse_Closure closure,
-                      void *closure_data)
-{
-  assert(service->descriptor == &kv__peer__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__peer__pass_on(ProtobufCService *service,
-                       const Kv__SetRequest *input,
-                       Kv__SetResponse_Closure closure,
-                       void *closure_data)
-{
-  assert(service->descriptor == &kv__peer__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void kv__peer__get_positions(ProtobufCService *service,
-                             const Kv__GetPositionsRequest *input,
-                             Kv__GetPositionsResponse_Closure closure,
+void kv__peer_service__store(ProtobufCService *service,
+                             const Kv__StoreRequest *input,
+                             Kv__StoreResponse_Closure closure,
                              void *closure_data)
 {
-  assert(service->descriptor == &kv__peer__descriptor);
+  assert(service->descriptor == &kv__peer_service__descriptor);
+  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__peer_service__gather(ProtobufCService *service,
+                              const Kv__GatherRequest *input,
+                              Kv__GatherResponse_Closure closure,
+                              void *closure_data)
+{
+  assert(service->descriptor == &kv__peer_service__descriptor);
+  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__peer_service__pass_on(ProtobufCService *service,
+                               const Kv__SetRequest *input,
+                               Kv__SetResponse_Closure closure,
+                               void *closure_data)
+{
+  assert(service->descriptor == &kv__peer_service__descriptor);
+  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__peer_service__get_positions(ProtobufCService *service,
+                                     const Kv__GetPositionsRequest *input,
+                                     Kv__GetPositionsResponse_Closure closure,
+                                     void *closure_data)
+{
+  assert(service->descriptor == &kv__peer_service__descriptor);
   service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__peer__get_commits(ProtobufCService *service,
-                           const Kv__GetCommitsRequest *input,
-                           Kv__GetCommitsResponse_Closure closure,
-                           void *closure_data)
+void kv__peer_service__get_commits(ProtobufCService *service,
+                                   const Kv__GetCommitsRequest *input,
+                                   Kv__GetCommitsResponse_Closure closure,
+                                   void *closure_data)
 {
-  assert(service->descriptor == &kv__peer__descriptor);
+  assert(service->descriptor == &kv__peer_service__descriptor);
   service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__peer__init (Kv__Peer_Service *service,
-                     Kv__Peer_ServiceDestroy destroy)
+void kv__peer_service__init (Kv__PeerService_Service *service,
+                             Kv__PeerService_ServiceDestroy destroy)
 {
   protobuf_c_service_generated_init (&service->base,
-                                     &kv__peer__descriptor,
+                                     &kv__peer_service__descriptor,
                                      (ProtobufCServiceDestroy) destroy);
 }

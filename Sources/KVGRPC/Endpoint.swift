@@ -2,7 +2,7 @@ internal import KVWire
 
 /// What a call's path names.
 enum Endpoint: Hashable {
-    /// A method of `kv.Kv` or `kv.Admin`.
+    /// A method of `kv.Kv` or `kv.AdminService`.
     case store(Method)
     /// `kv.Kv.WatchStream`: the port repeats a Watch with the cursor of each answer.
     case watchStream
@@ -12,7 +12,7 @@ enum Endpoint: Hashable {
 
     /// The services by their full names.
     static let services = [
-        "kv.Kv", "kv.Admin", "grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection",
+        "kv.Kv", "kv.AdminService", "grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection",
         "grpc.reflection.v1alpha.ServerReflection",
     ]
 
@@ -25,7 +25,7 @@ enum Endpoint: Hashable {
             "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": .reflection,
         ]
         // Servers call each other by their own protocol, and here each call shows its token itself.
-        for (method, name) in Method.all where !name.hasPrefix("kv.Peer.") && method != .authenticate {
+        for (method, name) in Method.all where !name.hasPrefix("kv.PeerService.") && method != .authenticate {
             paths["/kv." + name.split(separator: ".").dropFirst().joined(separator: "/")] = .store(method)
         }
         return paths

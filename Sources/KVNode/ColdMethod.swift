@@ -62,7 +62,7 @@ struct ColdMethod: Sendable {
             try handler.watch(frame, now: now)
             return nil
         },
-        "kv.Admin.RaiseVersions": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+        "kv.AdminService.RaiseVersions": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try RaiseVersionsRequest(decoding: frame.payload)
             let isRouted = frame.isRouted && handler.node.isShard(request.shard)
             let primary = isRouted ? handler.node.directory.view(of: request.shard)?.members.first?.node : nil
@@ -70,12 +70,12 @@ struct ColdMethod: Sendable {
             handler.frames.response(frame.requestID, try handler.node.raiseVersions(request), to: output)
             return nil
         },
-        "kv.Admin.GetStatus": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+        "kv.AdminService.GetStatus": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try GetStatusRequest(decoding: frame.payload)
             if try handler.relay(request, frame, to: request.node, now: now) { return nil }
             return StatusAnswer(handler, frame.requestID, request)
         },
-        "kv.Admin.GetTop": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+        "kv.AdminService.GetTop": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try GetTopRequest(decoding: frame.payload)
             if try handler.relay(request, frame, to: request.node, now: now) { return nil }
             return TopAnswer(handler, frame.requestID, now: now)
@@ -86,7 +86,7 @@ struct ColdMethod: Sendable {
         "kv.Kv.GetView": unary { (handler, request: GetViewRequest, now) throws(RPCError) in
             try handler.node.view(request)
         },
-        "kv.Admin.Recover": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
+        "kv.AdminService.Recover": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
             let request = try RecoverRequest(decoding: frame.payload)
             guard !request.node.isEmpty || request.withoutDisks || request.acknowledgedView > 0 else {
                 throw RPCError(.invalidArgument, "say what is lost: set without, without_disks or acknowledged_view")
@@ -95,22 +95,22 @@ struct ColdMethod: Sendable {
             handler.frames.response(frame.requestID, handler.node.recover(request), to: output)
             return nil
         },
-        "kv.Admin.ChangeSettings": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+        "kv.AdminService.ChangeSettings": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try ChangeSettingsRequest(decoding: frame.payload)
             handler.node.environment.changeSettings(request.change, reply(to: frame, handler))
             return nil
         },
-        "kv.Admin.GetPolicy": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+        "kv.AdminService.GetPolicy": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             _ = try GetPolicyRequest(decoding: frame.payload)
             handler.node.environment.changePolicy(ChangePolicyRequest(), reply(to: frame, handler))
             return nil
         },
-        "kv.Admin.ChangePolicy": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+        "kv.AdminService.ChangePolicy": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try ChangePolicyRequest(decoding: frame.payload)
             handler.node.environment.changePolicy(request, reply(to: frame, handler))
             return nil
         },
-        "kv.Admin.GetPlan": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+        "kv.AdminService.GetPlan": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             var request = try GetPlanRequest(decoding: frame.payload)
             if request.node.isEmpty { request.node = handler.node.membership { $0.firstPlanner } }
             if try handler.relay(request, frame, to: request.node, now: now) { return nil }
@@ -122,18 +122,22 @@ struct ColdMethod: Sendable {
             handler.frames.response(frame.requestID, AuthenticateResponse(), to: output)
             return nil
         },
-        "kv.Peer.Introduce": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+        "kv.PeerService.Introduce": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try IntroduceRequest(decoding: frame.payload)
             let response = try handler.introduce(request, connection: frame.connection)
             handler.frames.response(frame.requestID, response, to: output)
             return nil
         },
-        "kv.Peer.Heartbeat": unary(.medium) { (handler, request: HeartbeatRequest, now) in handler.heartbeat(request) },
-        "kv.Peer.GetPositions": unary(.medium) { (handler, request: GetPositionsRequest, now) in
+        "kv.PeerService.Heartbeat": unary(.medium) { (handler, request: HeartbeatRequest, now) in
+            handler.heartbeat(request)
+        },
+        "kv.PeerService.GetPositions": unary(.medium) { (handler, request: GetPositionsRequest, now) in
             handler.node.positions(request)
         },
-        "kv.Peer.GetCommits": unary(.medium) { (handler, request: GetCommitsRequest, now) in handler.commits(request) },
-        "kv.Peer.Gather": unary(.medium) { (handler, request: GatherRequest, now) throws(RPCError) in
+        "kv.PeerService.GetCommits": unary(.medium) { (handler, request: GetCommitsRequest, now) in
+            handler.commits(request)
+        },
+        "kv.PeerService.Gather": unary(.medium) { (handler, request: GatherRequest, now) throws(RPCError) in
             try handler.gather(request, now: now)
         },
     ]

@@ -10,7 +10,11 @@
 
 // Swift copies an imported global, and a descriptor is known by its address: so it is asked for by a call.
 static inline const ProtobufCServiceDescriptor *kv_service_descriptor(void) { return &kv__kv__descriptor; }
-static inline const ProtobufCServiceDescriptor *kv_admin_service_descriptor(void) { return &kv__admin__descriptor; }
-static inline const ProtobufCServiceDescriptor *kv_peer_service_descriptor(void) { return &kv__peer__descriptor; }
+static inline const ProtobufCServiceDescriptor *kv_admin_service_descriptor(void) {
+    return &kv__admin_service__descriptor;
+}
+static inline const ProtobufCServiceDescriptor *kv_peer_service_descriptor(void) {
+    return &kv__peer_service__descriptor;
+}
 
 #endif

@@ -49,35 +49,41 @@ typedef struct Kv__RaiseVersionsResponse Kv__RaiseVersionsResponse;
 /* --- enums --- */
 
 typedef enum _Kv__ShardState {
-  KV__SHARD_STATE__ABSENT = 0,
+  /*
+   * The node has no replica.
+   */
+  KV__SHARD_STATE__SHARD_STATE_UNSPECIFIED = 0,
   /*
    * Copies the shard: written, not read yet.
    */
-  KV__SHARD_STATE__JOINING = 1,
+  KV__SHARD_STATE__SHARD_STATE_JOINING = 1,
   /*
    * A member of the view: answers requests.
    */
-  KV__SHARD_STATE__SERVING = 2,
+  KV__SHARD_STATE__SHARD_STATE_SERVING = 2,
   /*
    * A member that the map does not want any more: serves until the others have the shard.
    */
-  KV__SHARD_STATE__LEAVING = 3,
+  KV__SHARD_STATE__SHARD_STATE_LEAVING = 3,
   /*
    * The map wants it here, and it can't join yet.
    */
-  KV__SHARD_STATE__WAITING = 4
+  KV__SHARD_STATE__SHARD_STATE_WAITING = 4
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_STATE)
 } Kv__ShardState;
 /*
  * What places the shards.
  */
 typedef enum _Kv__PlacementMode {
-  KV__PLACEMENT_MODE__SAME_MODE = 0,
-  KV__PLACEMENT_MODE__PLANNED = 1,
+  /*
+   * The mode stays as it is.
+   */
+  KV__PLACEMENT_MODE__PLACEMENT_MODE_UNSPECIFIED = 0,
+  KV__PLACEMENT_MODE__PLACEMENT_MODE_PLANNED = 1,
   /*
    * It goes with no other change.
    */
-  KV__PLACEMENT_MODE__FILE = 2
+  KV__PLACEMENT_MODE__PLACEMENT_MODE_FILE = 2
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__PLACEMENT_MODE)
 } Kv__PlacementMode;
 /*
@@ -87,16 +93,16 @@ typedef enum _Kv__RecoveryOutcome {
   /*
    * The request does not apply, or is an acknowledgement.
    */
-  KV__RECOVERY_OUTCOME__NO_RECOVERY = 0,
-  KV__RECOVERY_OUTCOME__NOTHING_LOST = 1,
+  KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_UNSPECIFIED = 0,
+  KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_NOTHING_LOST = 1,
   /*
    * The shard then waits for another node or disk.
    */
-  KV__RECOVERY_OUTCOME__STILL_WAITS = 2,
-  KV__RECOVERY_OUTCOME__RECENT_WRITES_LOST = 3,
-  KV__RECOVERY_OUTCOME__OLDER_COPY = 4,
-  KV__RECOVERY_OUTCOME__INCOMPLETE_COPY = 5,
-  KV__RECOVERY_OUTCOME__ALL_LOST = 6
+  KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_STILL_WAITS = 2,
+  KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_RECENT_WRITES_LOST = 3,
+  KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_OLDER_COPY = 4,
+  KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_INCOMPLETE_COPY = 5,
+  KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_ALL_LOST = 6
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__RECOVERY_OUTCOME)
 } Kv__RecoveryOutcome;
 
@@ -402,7 +408,7 @@ struct  Kv__ShardStatus
 };
 #define KV__SHARD_STATUS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__shard_status__descriptor) \
-    , 0, KV__SHARD_STATE__ABSENT, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL, 0, 0, 0,NULL, 0 }
+    , 0, KV__SHARD_STATE__SHARD_STATE_UNSPECIFIED, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL, 0, 0, 0,NULL, 0 }
 
 
 /*
@@ -530,7 +536,7 @@ struct  Kv__Settings
 {
   ProtobufCMessage base;
   /*
-   * The level of writes that name none. Never OF_SERVER.
+   * The level of writes that name none. Never UNSPECIFIED.
    */
   Kv__Durability durability;
   /*
@@ -545,7 +551,7 @@ struct  Kv__Settings
 };
 #define KV__SETTINGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__settings__descriptor) \
-    , KV__DURABILITY__OF_SERVER, 0, 0, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0 }
 
 
 /*
@@ -561,7 +567,7 @@ struct  Kv__ChangeSettingsRequest
 };
 #define KV__CHANGE_SETTINGS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__change_settings_request__descriptor) \
-    , KV__DURABILITY__OF_SERVER, 0, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0 }
 
 
 /*
@@ -682,7 +688,7 @@ struct  Kv__ChangePolicyRequest
 };
 #define KV__CHANGE_POLICY_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__change_policy_request__descriptor) \
-    , KV__PLACEMENT_MODE__SAME_MODE, 0,NULL, 0,NULL, KV__CHANGE_POLICY_REQUEST__NEW_REPLICAS__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_MIN_MEMBERS__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_REPLACE_AFTER__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_PAUSE__NOT_SET, {0} }
+    , KV__PLACEMENT_MODE__PLACEMENT_MODE_UNSPECIFIED, 0,NULL, 0,NULL, KV__CHANGE_POLICY_REQUEST__NEW_REPLICAS__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_MIN_MEMBERS__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_REPLACE_AFTER__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_PAUSE__NOT_SET, {0} }
 
 
 /*
@@ -852,7 +858,7 @@ struct  Kv__RecoverResponse
 };
 #define KV__RECOVER_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__recover_response__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, KV__RECOVERY_OUTCOME__NO_RECOVERY }
+    , (char *)protobuf_c_empty_string, 0, KV__RECOVERY_OUTCOME__RECOVERY_OUTCOME_UNSPECIFIED }
 
 
 /*
@@ -1436,50 +1442,50 @@ typedef void (*Kv__RaiseVersionsResponse_Closure)
 
 /* --- services --- */
 
-typedef struct Kv__Admin_Service Kv__Admin_Service;
-struct Kv__Admin_Service
+typedef struct Kv__AdminService_Service Kv__AdminService_Service;
+struct Kv__AdminService_Service
 {
   ProtobufCService base;
-  void (*get_status)(Kv__Admin_Service *service,
+  void (*get_status)(Kv__AdminService_Service *service,
                      const Kv__GetStatusRequest *input,
                      Kv__GetStatusResponse_Closure closure,
                      void *closure_data);
-  void (*recover)(Kv__Admin_Service *service,
+  void (*recover)(Kv__AdminService_Service *service,
                   const Kv__RecoverRequest *input,
                   Kv__RecoverResponse_Closure closure,
                   void *closure_data);
-  void (*raise_versions)(Kv__Admin_Service *service,
+  void (*raise_versions)(Kv__AdminService_Service *service,
                          const Kv__RaiseVersionsRequest *input,
                          Kv__RaiseVersionsResponse_Closure closure,
                          void *closure_data);
-  void (*change_settings)(Kv__Admin_Service *service,
+  void (*change_settings)(Kv__AdminService_Service *service,
                           const Kv__ChangeSettingsRequest *input,
                           Kv__Settings_Closure closure,
                           void *closure_data);
-  void (*get_top)(Kv__Admin_Service *service,
+  void (*get_top)(Kv__AdminService_Service *service,
                   const Kv__GetTopRequest *input,
                   Kv__GetTopResponse_Closure closure,
                   void *closure_data);
-  void (*get_policy)(Kv__Admin_Service *service,
+  void (*get_policy)(Kv__AdminService_Service *service,
                      const Kv__GetPolicyRequest *input,
                      Kv__Policy_Closure closure,
                      void *closure_data);
-  void (*change_policy)(Kv__Admin_Service *service,
+  void (*change_policy)(Kv__AdminService_Service *service,
                         const Kv__ChangePolicyRequest *input,
                         Kv__Policy_Closure closure,
                         void *closure_data);
-  void (*get_plan)(Kv__Admin_Service *service,
+  void (*get_plan)(Kv__AdminService_Service *service,
                    const Kv__GetPlanRequest *input,
                    Kv__GetPlanResponse_Closure closure,
                    void *closure_data);
 };
-typedef void (*Kv__Admin_ServiceDestroy)(Kv__Admin_Service *);
-void kv__admin__init (Kv__Admin_Service *service,
-                      Kv__Admin_ServiceDestroy destroy);
-#define KV__ADMIN__BASE_INIT \
-    { &kv__admin__descriptor, protobuf_c_service_invoke_internal, NULL }
-#define KV__ADMIN__INIT(function_prefix__) \
-    { KV__ADMIN__BASE_INIT,\
+typedef void (*Kv__AdminService_ServiceDestroy)(Kv__AdminService_Service *);
+void kv__admin_service__init (Kv__AdminService_Service *service,
+                              Kv__AdminService_ServiceDestroy destroy);
+#define KV__ADMIN_SERVICE__BASE_INIT \
+    { &kv__admin_service__descriptor, protobuf_c_service_invoke_internal, NULL }
+#define KV__ADMIN_SERVICE__INIT(function_prefix__) \
+    { KV__ADMIN_SERVICE__BASE_INIT,\
       function_prefix__ ## get_status,\
       function_prefix__ ## recover,\
       function_prefix__ ## raise_versions,\
@@ -1488,38 +1494,38 @@ void kv__admin__init (Kv__Admin_Service *service,
       function_prefix__ ## get_policy,\
       function_prefix__ ## change_policy,\
       function_prefix__ ## get_plan  }
-void kv__admin__get_status(ProtobufCService *service,
-                           const Kv__GetStatusRequest *input,
-                           Kv__GetStatusResponse_Closure closure,
-                           void *closure_data);
-void kv__admin__recover(ProtobufCService *service,
-                        const Kv__RecoverRequest *input,
-                        Kv__RecoverResponse_Closure closure,
-                        void *closure_data);
-void kv__admin__raise_versions(ProtobufCService *service,
-                               const Kv__RaiseVersionsRequest *input,
-                               Kv__RaiseVersionsResponse_Closure closure,
-                               void *closure_data);
-void kv__admin__change_settings(ProtobufCService *service,
-                                const Kv__ChangeSettingsRequest *input,
-                                Kv__Settings_Closure closure,
+void kv__admin_service__get_status(ProtobufCService *service,
+                                   const Kv__GetStatusRequest *input,
+                                   Kv__GetStatusResponse_Closure closure,
+                                   void *closure_data);
+void kv__admin_service__recover(ProtobufCService *service,
+                                const Kv__RecoverRequest *input,
+                                Kv__RecoverResponse_Closure closure,
                                 void *closure_data);
-void kv__admin__get_top(ProtobufCService *service,
-                        const Kv__GetTopRequest *input,
-                        Kv__GetTopResponse_Closure closure,
-                        void *closure_data);
-void kv__admin__get_policy(ProtobufCService *service,
-                           const Kv__GetPolicyRequest *input,
-                           Kv__Policy_Closure closure,
-                           void *closure_data);
-void kv__admin__change_policy(ProtobufCService *service,
-                              const Kv__ChangePolicyRequest *input,
-                              Kv__Policy_Closure closure,
-                              void *closure_data);
-void kv__admin__get_plan(ProtobufCService *service,
-                         const Kv__GetPlanRequest *input,
-                         Kv__GetPlanResponse_Closure closure,
-                         void *closure_data);
+void kv__admin_service__raise_versions(ProtobufCService *service,
+                                       const Kv__RaiseVersionsRequest *input,
+                                       Kv__RaiseVersionsResponse_Closure closure,
+                                       void *closure_data);
+void kv__admin_service__change_settings(ProtobufCService *service,
+                                        const Kv__ChangeSettingsRequest *input,
+                                        Kv__Settings_Closure closure,
+                                        void *closure_data);
+void kv__admin_service__get_top(ProtobufCService *service,
+                                const Kv__GetTopRequest *input,
+                                Kv__GetTopResponse_Closure closure,
+                                void *closure_data);
+void kv__admin_service__get_policy(ProtobufCService *service,
+                                   const Kv__GetPolicyRequest *input,
+                                   Kv__Policy_Closure closure,
+                                   void *closure_data);
+void kv__admin_service__change_policy(ProtobufCService *service,
+                                      const Kv__ChangePolicyRequest *input,
+                                      Kv__Policy_Closure closure,
+                                      void *closure_data);
+void kv__admin_service__get_plan(ProtobufCService *service,
+                                 const Kv__GetPlanRequest *input,
+                                 Kv__GetPlanResponse_Closure closure,
+                                 void *closure_data);
 
 /* --- descriptors --- */
 
@@ -1554,7 +1560,7 @@ extern const ProtobufCMessageDescriptor kv__recover_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__recover_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__raise_versions_response__descriptor;
-extern const ProtobufCServiceDescriptor kv__admin__descriptor;
+extern const ProtobufCServiceDescriptor kv__admin_service__descriptor;
 
 PROTOBUF_C__END_DECLS
 

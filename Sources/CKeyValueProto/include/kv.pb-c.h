@@ -56,11 +56,11 @@ typedef struct Kv__Member Kv__Member;
 
 typedef enum _Kv__ShardCopy__Part {
   /*
-   * Values, also those past their deadline, and tombstones.
+   * The default, records: values, also those past their deadline, and tombstones.
    */
-  KV__SHARD_COPY__PART__RECORDS = 0,
-  KV__SHARD_COPY__PART__DIGESTS = 1,
-  KV__SHARD_COPY__PART__CALLS = 2
+  KV__SHARD_COPY__PART__PART_UNSPECIFIED = 0,
+  KV__SHARD_COPY__PART__PART_DIGESTS = 1,
+  KV__SHARD_COPY__PART__PART_CALLS = 2
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_COPY__PART)
 } Kv__ShardCopy__Part;
 /*
@@ -70,19 +70,19 @@ typedef enum _Kv__Durability {
   /*
    * The level of the cluster's settings.
    */
-  KV__DURABILITY__OF_SERVER = 0,
+  KV__DURABILITY__DURABILITY_UNSPECIFIED = 0,
   /*
    * Answer only when the record is on the disks of all replicas.
    */
-  KV__DURABILITY__DURABLE = 1,
+  KV__DURABILITY__DURABILITY_DURABLE = 1,
   /*
    * All replicas must have a log. Wait for no disk.
    */
-  KV__DURABILITY__LOGGED = 2,
+  KV__DURABILITY__DURABILITY_LOGGED = 2,
   /*
    * Need no disk, and wait for none.
    */
-  KV__DURABILITY__MEMORY = 3
+  KV__DURABILITY__DURABILITY_MEMORY = 3
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__DURABILITY)
 } Kv__Durability;
 
@@ -263,7 +263,7 @@ struct  Kv__SetRequest
 };
 #define KV__SET_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__set_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__OF_SERVER, NULL, 0, 0, 0, (char *)protobuf_c_empty_string }
+    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, NULL, 0, 0, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -368,7 +368,7 @@ struct  Kv__DeleteRequest
 };
 #define KV__DELETE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__delete_request__descriptor) \
-    , {0,NULL}, 0, NULL, KV__DURABILITY__OF_SERVER, NULL, 0, (char *)protobuf_c_empty_string }
+    , {0,NULL}, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, NULL, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -433,7 +433,7 @@ struct  Kv__IncrementRequest
 };
 #define KV__INCREMENT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__increment_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__OF_SERVER, (char *)protobuf_c_empty_string, 0, KV__INCREMENT_REQUEST__BOUND__NOT_SET, {0} }
+    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, (char *)protobuf_c_empty_string, 0, KV__INCREMENT_REQUEST__BOUND__NOT_SET, {0} }
 
 
 /*
@@ -466,7 +466,7 @@ struct  Kv__TouchRequest
 };
 #define KV__TOUCH_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__touch_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__OF_SERVER, NULL, (char *)protobuf_c_empty_string, 0 }
+    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, NULL, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Kv__TransactRequest__Check
@@ -540,7 +540,7 @@ struct  Kv__TransactRequest
 };
 #define KV__TRANSACT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__transact_request__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0, NULL, KV__DURABILITY__OF_SERVER, (char *)protobuf_c_empty_string }
+    , 0,NULL, 0,NULL, 0,NULL, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -582,7 +582,7 @@ struct  Kv__LockRequest
 };
 #define KV__LOCK_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__lock_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__OF_SERVER, 0, 0, (char *)protobuf_c_empty_string }
+    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -768,17 +768,17 @@ struct  Kv__ShardCopy
    */
   uint64_t view;
   /*
-   * RECORDS: only those with a greater version.
+   * Only the records with a greater version.
    */
   uint64_t since;
   /*
-   * RECORDS: only those of these buckets of the digests, a bit for each; empty = of all.
+   * Only the records of these buckets of the digests, a bit for each; empty = of all.
    */
   ProtobufCBinaryData buckets;
 };
 #define KV__SHARD_COPY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__shard_copy__descriptor) \
-    , KV__SHARD_COPY__PART__RECORDS, 0, 0, {0,NULL} }
+    , KV__SHARD_COPY__PART__PART_UNSPECIFIED, 0, 0, {0,NULL} }
 
 
 struct  Kv__GetShardContentsResponse__GetShardValue

@@ -707,46 +707,46 @@ typedef void (*Kv__GetCommitsResponse_Closure)
 
 /* --- services --- */
 
-typedef struct Kv__Peer_Service Kv__Peer_Service;
-struct Kv__Peer_Service
+typedef struct Kv__PeerService_Service Kv__PeerService_Service;
+struct Kv__PeerService_Service
 {
   ProtobufCService base;
-  void (*introduce)(Kv__Peer_Service *service,
+  void (*introduce)(Kv__PeerService_Service *service,
                     const Kv__IntroduceRequest *input,
                     Kv__IntroduceResponse_Closure closure,
                     void *closure_data);
-  void (*heartbeat)(Kv__Peer_Service *service,
+  void (*heartbeat)(Kv__PeerService_Service *service,
                     const Kv__HeartbeatRequest *input,
                     Kv__HeartbeatResponse_Closure closure,
                     void *closure_data);
-  void (*store)(Kv__Peer_Service *service,
+  void (*store)(Kv__PeerService_Service *service,
                 const Kv__StoreRequest *input,
                 Kv__StoreResponse_Closure closure,
                 void *closure_data);
-  void (*gather)(Kv__Peer_Service *service,
+  void (*gather)(Kv__PeerService_Service *service,
                  const Kv__GatherRequest *input,
                  Kv__GatherResponse_Closure closure,
                  void *closure_data);
-  void (*pass_on)(Kv__Peer_Service *service,
+  void (*pass_on)(Kv__PeerService_Service *service,
                   const Kv__SetRequest *input,
                   Kv__SetResponse_Closure closure,
                   void *closure_data);
-  void (*get_positions)(Kv__Peer_Service *service,
+  void (*get_positions)(Kv__PeerService_Service *service,
                         const Kv__GetPositionsRequest *input,
                         Kv__GetPositionsResponse_Closure closure,
                         void *closure_data);
-  void (*get_commits)(Kv__Peer_Service *service,
+  void (*get_commits)(Kv__PeerService_Service *service,
                       const Kv__GetCommitsRequest *input,
                       Kv__GetCommitsResponse_Closure closure,
                       void *closure_data);
 };
-typedef void (*Kv__Peer_ServiceDestroy)(Kv__Peer_Service *);
-void kv__peer__init (Kv__Peer_Service *service,
-                     Kv__Peer_ServiceDestroy destroy);
-#define KV__PEER__BASE_INIT \
-    { &kv__peer__descriptor, protobuf_c_service_invoke_internal, NULL }
-#define KV__PEER__INIT(function_prefix__) \
-    { KV__PEER__BASE_INIT,\
+typedef void (*Kv__PeerService_ServiceDestroy)(Kv__PeerService_Service *);
+void kv__peer_service__init (Kv__PeerService_Service *service,
+                             Kv__PeerService_ServiceDestroy destroy);
+#define KV__PEER_SERVICE__BASE_INIT \
+    { &kv__peer_service__descriptor, protobuf_c_service_invoke_internal, NULL }
+#define KV__PEER_SERVICE__INIT(function_prefix__) \
+    { KV__PEER_SERVICE__BASE_INIT,\
       function_prefix__ ## introduce,\
       function_prefix__ ## heartbeat,\
       function_prefix__ ## store,\
@@ -754,34 +754,34 @@ void kv__peer__init (Kv__Peer_Service *service,
       function_prefix__ ## pass_on,\
       function_prefix__ ## get_positions,\
       function_prefix__ ## get_commits  }
-void kv__peer__introduce(ProtobufCService *service,
-                         const Kv__IntroduceRequest *input,
-                         Kv__IntroduceResponse_Closure closure,
-                         void *closure_data);
-void kv__peer__heartbeat(ProtobufCService *service,
-                         const Kv__HeartbeatRequest *input,
-                         Kv__HeartbeatResponse_Closure closure,
-                         void *closure_data);
-void kv__peer__store(ProtobufCService *service,
-                     const Kv__StoreRequest *input,
-                     Kv__StoreResponse_Closure closure,
-                     void *closure_data);
-void kv__peer__gather(ProtobufCService *service,
-                      const Kv__GatherRequest *input,
-                      Kv__GatherResponse_Closure closure,
-                      void *closure_data);
-void kv__peer__pass_on(ProtobufCService *service,
-                       const Kv__SetRequest *input,
-                       Kv__SetResponse_Closure closure,
-                       void *closure_data);
-void kv__peer__get_positions(ProtobufCService *service,
-                             const Kv__GetPositionsRequest *input,
-                             Kv__GetPositionsResponse_Closure closure,
+void kv__peer_service__introduce(ProtobufCService *service,
+                                 const Kv__IntroduceRequest *input,
+                                 Kv__IntroduceResponse_Closure closure,
+                                 void *closure_data);
+void kv__peer_service__heartbeat(ProtobufCService *service,
+                                 const Kv__HeartbeatRequest *input,
+                                 Kv__HeartbeatResponse_Closure closure,
+                                 void *closure_data);
+void kv__peer_service__store(ProtobufCService *service,
+                             const Kv__StoreRequest *input,
+                             Kv__StoreResponse_Closure closure,
                              void *closure_data);
-void kv__peer__get_commits(ProtobufCService *service,
-                           const Kv__GetCommitsRequest *input,
-                           Kv__GetCommitsResponse_Closure closure,
-                           void *closure_data);
+void kv__peer_service__gather(ProtobufCService *service,
+                              const Kv__GatherRequest *input,
+                              Kv__GatherResponse_Closure closure,
+                              void *closure_data);
+void kv__peer_service__pass_on(ProtobufCService *service,
+                               const Kv__SetRequest *input,
+                               Kv__SetResponse_Closure closure,
+                               void *closure_data);
+void kv__peer_service__get_positions(ProtobufCService *service,
+                                     const Kv__GetPositionsRequest *input,
+                                     Kv__GetPositionsResponse_Closure closure,
+                                     void *closure_data);
+void kv__peer_service__get_commits(ProtobufCService *service,
+                                   const Kv__GetCommitsRequest *input,
+                                   Kv__GetCommitsResponse_Closure closure,
+                                   void *closure_data);
 
 /* --- descriptors --- */
 
@@ -802,7 +802,7 @@ extern const ProtobufCMessageDescriptor kv__get_commits_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_commits_request__wanted__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_commits_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_commits_response__commit__descriptor;
-extern const ProtobufCServiceDescriptor kv__peer__descriptor;
+extern const ProtobufCServiceDescriptor kv__peer_service__descriptor;
 
 PROTOBUF_C__END_DECLS
 

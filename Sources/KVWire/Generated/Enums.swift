@@ -27,7 +27,7 @@ public enum DurabilityLevel: UInt8, Sendable, CaseIterable {
 
 extension ShardCopy {
     package enum Part: UInt8, Sendable, CaseIterable {
-        /// Values, also those past their deadline, and tombstones.
+        /// The default, records: values, also those past their deadline, and tombstones.
         case records = 0
         case digests = 1
         case calls = 2
@@ -44,6 +44,7 @@ extension ShardCopy {
 }
 
 public enum ShardState: UInt8, Sendable, CaseIterable {
+    /// The node has no replica.
     case absent = 0
     /// Copies the shard: written, not read yet.
     case joining = 1
@@ -68,6 +69,7 @@ public enum ShardState: UInt8, Sendable, CaseIterable {
 
 /// What places the shards.
 public enum PlacementMode: UInt8, Sendable, CaseIterable {
+    /// The mode stays as it is.
     case sameMode = 0
     case planned = 1
     /// It goes with no other change.

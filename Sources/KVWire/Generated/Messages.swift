@@ -224,7 +224,7 @@ package struct SetRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
+        durability: DurabilityLevel = .durabilityUnspecified,
         condition: WriteCondition? = nil,
         withVersion: Bool = false,
         withOldValue: Bool = false,
@@ -439,7 +439,7 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
         key: [UInt8] = [],
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
+        durability: DurabilityLevel = .durabilityUnspecified,
         condition: WriteCondition? = nil,
         withOldValue: Bool = false,
         requestID: String = ""
@@ -520,7 +520,7 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
+        durability: DurabilityLevel = .durabilityUnspecified,
         limit: Int64? = nil,
         requestID: String = "",
         zeroAllowed: Bool = false
@@ -609,7 +609,7 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
+        durability: DurabilityLevel = .durabilityUnspecified,
         condition: WriteCondition? = nil,
         requestID: String = "",
         persist: Bool = false
@@ -691,7 +691,7 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         otherwise: [TransactRequest.Operation] = [],
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
+        durability: DurabilityLevel = .durabilityUnspecified,
         requestID: String = ""
     ) {
         self.checks = checks
@@ -901,7 +901,7 @@ package struct LockRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
+        durability: DurabilityLevel = .durabilityUnspecified,
         waitMilliseconds: Int = 0,
         ticket: UInt64 = 0,
         requestID: String = ""
@@ -1390,13 +1390,13 @@ package struct ShardCopy: GeneratedMessage, Hashable {
     package var part: ShardCopy.Part
     /// The recipient must know this view, or a newer one.
     package var view: UInt64
-    /// RECORDS: only those with a greater version.
+    /// Only the records with a greater version.
     package var since: Version
-    /// RECORDS: only those of these buckets of the digests, a bit for each; empty = of all.
+    /// Only the records of these buckets of the digests, a bit for each; empty = of all.
     package var buckets: [UInt8]
 
     package init(
-        part: ShardCopy.Part = .records,
+        part: ShardCopy.Part = .partUnspecified,
         view: UInt64 = 0,
         since: Version = .none,
         buckets: [UInt8] = []
@@ -2663,7 +2663,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
 
     package init(
         shard: Int = 0,
-        state: ShardState = .absent,
+        state: ShardState = .shardStateUnspecified,
         keys: UInt64 = 0,
         bytes: UInt64 = 0,
         tombstones: UInt64 = 0,
@@ -3099,7 +3099,7 @@ extension GetTopResponse {
 
 /// What all nodes of a cluster share.
 package struct SettingsReport: GeneratedMessage, Hashable {
-    /// The level of writes that name none. Never OF_SERVER.
+    /// The level of writes that name none. Never UNSPECIFIED.
     package var durability: DurabilityLevel
     /// The limits of new writes. Larger keys and values that are stored already stay usable.
     package var maxKeyBytes: Int
@@ -3108,7 +3108,7 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package var revision: UInt64
 
     package init(
-        durability: DurabilityLevel = .ofServer,
+        durability: DurabilityLevel = .durabilityUnspecified,
         maxKeyBytes: Int = 0,
         maxValueBytes: Int = 0,
         revision: UInt64 = 0
@@ -3158,7 +3158,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     package var maxValueBytes: Int
 
     package init(
-        durability: DurabilityLevel = .ofServer,
+        durability: DurabilityLevel = .durabilityUnspecified,
         maxKeyBytes: Int = 0,
         maxValueBytes: Int = 0
     ) {
@@ -3322,7 +3322,7 @@ package struct ChangePolicyRequest: GeneratedMessage, Hashable {
     package var add: [String]
 
     package init(
-        mode: PlacementMode = .sameMode,
+        mode: PlacementMode = .placementModeUnspecified,
         replicas: Int? = nil,
         minMembers: Int? = nil,
         replaceAfterMilliseconds: UInt64? = nil,
@@ -3759,7 +3759,7 @@ package struct RecoverResponse: GeneratedMessage, Hashable {
     package init(
         text: String = "",
         applies: Bool = false,
-        outcome: RecoveryOutcome = .noRecovery
+        outcome: RecoveryOutcome = .recoveryOutcomeUnspecified
     ) {
         self.text = text
         self.applies = applies

@@ -30,35 +30,35 @@ extension Method {
     @inlinable public static var authenticate: Method { Method(rawValue: 0x0008) }
     /// `kv.Kv.ReplicateSet`.
     @inlinable public static var replicateSet: Method { Method(rawValue: 0x0009) }
-    /// `kv.Admin.GetStatus`.
+    /// `kv.AdminService.GetStatus`.
     @inlinable public static var getStatus: Method { Method(rawValue: 0x0004) }
-    /// `kv.Admin.Recover`.
+    /// `kv.AdminService.Recover`.
     @inlinable public static var recover: Method { Method(rawValue: 0x0007) }
-    /// `kv.Admin.RaiseVersions`.
+    /// `kv.AdminService.RaiseVersions`.
     @inlinable public static var raiseVersions: Method { Method(rawValue: 0x000A) }
-    /// `kv.Admin.ChangeSettings`.
+    /// `kv.AdminService.ChangeSettings`.
     @inlinable public static var changeSettings: Method { Method(rawValue: 0x0011) }
-    /// `kv.Admin.GetTop`.
+    /// `kv.AdminService.GetTop`.
     @inlinable public static var getTop: Method { Method(rawValue: 0x0012) }
-    /// `kv.Admin.GetPolicy`.
+    /// `kv.AdminService.GetPolicy`.
     @inlinable public static var getPolicy: Method { Method(rawValue: 0x0013) }
-    /// `kv.Admin.ChangePolicy`.
+    /// `kv.AdminService.ChangePolicy`.
     @inlinable public static var changePolicy: Method { Method(rawValue: 0x0014) }
-    /// `kv.Admin.GetPlan`.
+    /// `kv.AdminService.GetPlan`.
     @inlinable public static var getPlan: Method { Method(rawValue: 0x0015) }
-    /// `kv.Peer.Introduce`.
+    /// `kv.PeerService.Introduce`.
     @inlinable public static var introduce: Method { Method(rawValue: 0x0100) }
-    /// `kv.Peer.Heartbeat`.
+    /// `kv.PeerService.Heartbeat`.
     @inlinable public static var heartbeat: Method { Method(rawValue: 0x0101) }
-    /// `kv.Peer.Store`.
+    /// `kv.PeerService.Store`.
     @inlinable public static var store: Method { Method(rawValue: 0x0102) }
-    /// `kv.Peer.Gather`.
+    /// `kv.PeerService.Gather`.
     @inlinable public static var gather: Method { Method(rawValue: 0x0103) }
-    /// `kv.Peer.PassOn`.
+    /// `kv.PeerService.PassOn`.
     @inlinable public static var passOn: Method { Method(rawValue: 0x0104) }
-    /// `kv.Peer.GetPositions`.
+    /// `kv.PeerService.GetPositions`.
     @inlinable public static var getPositions: Method { Method(rawValue: 0x0105) }
-    /// `kv.Peer.GetCommits`.
+    /// `kv.PeerService.GetCommits`.
     @inlinable public static var getCommits: Method { Method(rawValue: 0x0106) }
 
     /// Every method with its full name, in the order of their numbers.
@@ -67,31 +67,31 @@ extension Method {
         (.set, "kv.Kv.Set"),
         (.delete, "kv.Kv.Delete"),
         (.getShardContents, "kv.Kv.GetShardContents"),
-        (.getStatus, "kv.Admin.GetStatus"),
+        (.getStatus, "kv.AdminService.GetStatus"),
         (.getShardMap, "kv.Kv.GetShardMap"),
         (.getView, "kv.Kv.GetView"),
-        (.recover, "kv.Admin.Recover"),
+        (.recover, "kv.AdminService.Recover"),
         (.authenticate, "kv.Kv.Authenticate"),
         (.replicateSet, "kv.Kv.ReplicateSet"),
-        (.raiseVersions, "kv.Admin.RaiseVersions"),
+        (.raiseVersions, "kv.AdminService.RaiseVersions"),
         (.increment, "kv.Kv.Increment"),
         (.touch, "kv.Kv.Touch"),
         (.transact, "kv.Kv.Transact"),
         (.lock, "kv.Kv.Lock"),
         (.scan, "kv.Kv.Scan"),
         (.watch, "kv.Kv.Watch"),
-        (.changeSettings, "kv.Admin.ChangeSettings"),
-        (.getTop, "kv.Admin.GetTop"),
-        (.getPolicy, "kv.Admin.GetPolicy"),
-        (.changePolicy, "kv.Admin.ChangePolicy"),
-        (.getPlan, "kv.Admin.GetPlan"),
-        (.introduce, "kv.Peer.Introduce"),
-        (.heartbeat, "kv.Peer.Heartbeat"),
-        (.store, "kv.Peer.Store"),
-        (.gather, "kv.Peer.Gather"),
-        (.passOn, "kv.Peer.PassOn"),
-        (.getPositions, "kv.Peer.GetPositions"),
-        (.getCommits, "kv.Peer.GetCommits"),
+        (.changeSettings, "kv.AdminService.ChangeSettings"),
+        (.getTop, "kv.AdminService.GetTop"),
+        (.getPolicy, "kv.AdminService.GetPolicy"),
+        (.changePolicy, "kv.AdminService.ChangePolicy"),
+        (.getPlan, "kv.AdminService.GetPlan"),
+        (.introduce, "kv.PeerService.Introduce"),
+        (.heartbeat, "kv.PeerService.Heartbeat"),
+        (.store, "kv.PeerService.Store"),
+        (.gather, "kv.PeerService.Gather"),
+        (.passOn, "kv.PeerService.PassOn"),
+        (.getPositions, "kv.PeerService.GetPositions"),
+        (.getCommits, "kv.PeerService.GetCommits"),
     ]
 }
 

@@ -128,9 +128,9 @@ class ErrorTests(ClusterTest):
         self.assert_fails(invalid, store.Set, kv.SetRequest(key=b"k", ttl_ms=-1))
         self.assert_fails(invalid, store.GetShardContents, kv.GetShardContentsRequest(shard=9))
         self.assert_fails(invalid, store.GetShardContents, kv.GetShardContentsRequest(shard=1, page_token=b"n9\0a"))
-        admin = admin_pb2_grpc.AdminStub(self.channels["n1"])
+        admin = admin_pb2_grpc.AdminServiceStub(self.channels["n1"])
         self.assert_fails(grpc.StatusCode.UNAUTHENTICATED, admin.Recover, admin_pb2.RecoverRequest(shard=1))
-        for path in ("/kv.Peer/Store", "/kv.Kv/GetStatus", "/kv.Admin/Get"):
+        for path in ("/kv.PeerService/Store", "/kv.Kv/GetStatus", "/kv.AdminService/Get"):
             self.assert_fails(grpc.StatusCode.UNIMPLEMENTED, self.channels["n1"].unary_unary(path), b"")
 
     def test_the_reason_is_in_the_details(self) -> None:
@@ -145,7 +145,7 @@ class ServiceTests(ClusterTest):
     def test_reflection_describes_the_service(self) -> None:
         database = ProtoReflectionDescriptorDatabase(self.channels["n1"])
         services = {name for name in database.get_services() if not name.startswith("grpc.reflection.")}
-        self.assertEqual(services, {"kv.Kv", "kv.Admin", "grpc.health.v1.Health"})
+        self.assertEqual(services, {"kv.Kv", "kv.AdminService", "grpc.health.v1.Health"})
         pool = DescriptorPool(database)
         methods = [method.name for method in pool.FindServiceByName("kv.Kv").methods]
         self.assertEqual(methods, [method.name for method in kv.DESCRIPTOR.services_by_name["Kv"].methods])
@@ -179,7 +179,7 @@ class ServiceTests(ClusterTest):
         self.assertEqual(delay.message_type.full_name, "google.protobuf.Duration")
 
     def test_the_admin_service_has_the_status_of_any_node(self) -> None:
-        admin = admin_pb2_grpc.AdminStub(self.channels["n1"])
+        admin = admin_pb2_grpc.AdminServiceStub(self.channels["n1"])
         self.assertEqual(admin.GetStatus(admin_pb2.GetStatusRequest(), timeout=60).node, "n1")
         self.assertEqual(admin.GetStatus(admin_pb2.GetStatusRequest(node="n3"), timeout=60).node, "n3")
 

@@ -77,12 +77,12 @@ class SecurityTests(unittest.TestCase):
             self.assertTrue(reader.GetShardContents(contents, timeout=10).values)
             operator = self.store(self.cluster.credentials.tokens["administer"])
             self.assert_refused(DENIED, "needs the permission read", operator.GetShardContents, contents)
-        admin = admin_pb2_grpc.AdminStub(self.channel())
+        admin = admin_pb2_grpc.AdminServiceStub(self.channel())
         self.assert_refused(UNKNOWN_CALLER, "needs a token", admin.GetStatus, admin_pb2.GetStatusRequest())
 
     def test_each_call_of_a_connection_has_its_own_token(self) -> None:
         channel, get = self.channel(), kv.GetRequest(key=b"k")
-        store, admin = kv_pb2_grpc.KvStub(channel), admin_pb2_grpc.AdminStub(channel)
+        store, admin = kv_pb2_grpc.KvStub(channel), admin_pb2_grpc.AdminServiceStub(channel)
         bearer = {
             name: [("authorization", "Bearer " + token)] for name, token in self.cluster.credentials.tokens.items()
         }

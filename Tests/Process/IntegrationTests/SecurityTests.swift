@@ -66,7 +66,7 @@ extension ProcessTests {
             let unknown = try await secure.run("get", "color", token: nil)
             #expect(unknown.errors.contains("UNAUTHENTICATED") && unknown.errors.contains("has sent no token"))
             let recovery = try await secure.run("recover", "--shard", "1", "--without", "n2", "--yes", token: writer)
-            #expect(recovery.errors.contains("kv.Admin.Recover needs the permission administer"))
+            #expect(recovery.errors.contains("kv.AdminService.Recover needs the permission administer"))
             let plain = try await secure.cluster.get("color")
             #expect(plain.errors.contains("the server speaks TLS at this port"), "\(plain.errors)")
 

@@ -98,6 +98,6 @@ def test_a_limited_token_stays_with_its_keys_and_leaves_a_trace() -> None:
             return any(all(word in line for word in words) for line in lines)
 
         eventually("the refusal is logged", lambda: is_logged("token=shop", "address=127.0.0.1", "kv.Kv.Delete"))
-        eventually("the change is logged", lambda: is_logged("token=operator", "kv.Admin.ChangeSettings"))
+        eventually("the change is logged", lambda: is_logged("token=operator", "kv.AdminService.ChangeSettings"))
         assert not is_logged("blog:secret")
         assert b'shardkv_token_requests_total{token="shop"}' in fetch(cluster.nodes["n1"].admin_url("/metrics"))

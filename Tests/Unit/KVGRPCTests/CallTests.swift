@@ -34,7 +34,7 @@ struct CallTests {
         let malformed = client.answer(to: client.send("/kv.Kv/Get", [0xff]))
         #expect(malformed.status == "3")
         #expect(malformed.headers["grpc-message"] == "no Get: 100 %25 wrong")
-        let unknown = client.answer(to: client.send("/kv.Peer/Store", []))
+        let unknown = client.answer(to: client.send("/kv.PeerService/Store", []))
         #expect(unknown.status == "12")
         #expect(try client.get("here").value == "here")
     }

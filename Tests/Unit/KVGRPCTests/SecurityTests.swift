@@ -23,8 +23,10 @@ struct SecurityTests {
             #expect(client.answer(to: stream).status == (isRight ? "0" : "16"), "\(authorization)")
         }
         // Neither those that this node answers nor those for others.
-        for path in ["/kv.Kv/Get", "/kv.Kv/Set", "/kv.Kv/GetShardContents", "/kv.Admin/GetStatus", "/kv.Admin/Recover"]
-        {
+        for path in [
+            "/kv.Kv/Get", "/kv.Kv/Set", "/kv.Kv/GetShardContents", "/kv.AdminService/GetStatus",
+            "/kv.AdminService/Recover",
+        ] {
             #expect(client.answer(to: client.send(path, Self.get)).status == "16", "\(path)")
         }
         #expect(client.answer(to: client.send("/grpc.health.v1.Health/Check", [])).messages == [[8, 1]])

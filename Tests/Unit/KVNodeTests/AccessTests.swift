@@ -309,7 +309,7 @@ struct AccessTests {
         guarded.handler.accepted(connection: 7, from: "10.0.0.9")
         guarded.handler.identified(connection: 7, names: ["ops"])
         for method in [Method.getStatus, .changeSettings] { _ = guarded.send(method, connection: 7) }
-        let expected = AuditLog.Event(.administrative, name: "ops", host: "10.0.0.9", "kv.Admin.ChangeSettings")
+        let expected = AuditLog.Event(.administrative, name: "ops", host: "10.0.0.9", "kv.AdminService.ChangeSettings")
         #expect(guarded.rules.audit.take(endsPeriod: false) == [expected])
     }
 

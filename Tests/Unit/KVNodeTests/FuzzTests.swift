@@ -68,7 +68,7 @@ import Testing
         let honest = (0..<100).map { Array("honest \($0)".utf8) }
         for key in honest { _ = try server.call(SetRequest(key: key, value: key)) }
         var fuzzer = makeFuzzer(seed: seed)
-        send(&fuzzer, to: Method.all.filter { !$0.name.hasPrefix("kv.Peer.") }.map(\.method))
+        send(&fuzzer, to: Method.all.filter { !$0.name.hasPrefix("kv.PeerService.") }.map(\.method))
 
         for key in honest { #expect(try server.call(GetRequest(key: key)).value == key) }
         for shard in 1...4 {

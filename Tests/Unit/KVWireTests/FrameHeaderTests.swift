@@ -96,19 +96,20 @@ struct MethodTests {
     @Test func numbersNeverChange() {
         let expected: [(Method, String)] = [
             (.get, "kv.Kv.Get"), (.set, "kv.Kv.Set"), (.delete, "kv.Kv.Delete"),
-            (.getShardContents, "kv.Kv.GetShardContents"), (.getStatus, "kv.Admin.GetStatus"),
+            (.getShardContents, "kv.Kv.GetShardContents"), (.getStatus, "kv.AdminService.GetStatus"),
             (.getShardMap, "kv.Kv.GetShardMap"),
-            (.getView, "kv.Kv.GetView"), (.recover, "kv.Admin.Recover"), (.authenticate, "kv.Kv.Authenticate"),
-            (.replicateSet, "kv.Kv.ReplicateSet"), (.raiseVersions, "kv.Admin.RaiseVersions"),
+            (.getView, "kv.Kv.GetView"), (.recover, "kv.AdminService.Recover"), (.authenticate, "kv.Kv.Authenticate"),
+            (.replicateSet, "kv.Kv.ReplicateSet"), (.raiseVersions, "kv.AdminService.RaiseVersions"),
             (.increment, "kv.Kv.Increment"), (.touch, "kv.Kv.Touch"), (.transact, "kv.Kv.Transact"),
             (.lock, "kv.Kv.Lock"), (.scan, "kv.Kv.Scan"), (.watch, "kv.Kv.Watch"),
-            (.changeSettings, "kv.Admin.ChangeSettings"), (.getTop, "kv.Admin.GetTop"),
-            (.getPolicy, "kv.Admin.GetPolicy"), (.changePolicy, "kv.Admin.ChangePolicy"),
-            (.getPlan, "kv.Admin.GetPlan"),
-            (.introduce, "kv.Peer.Introduce"), (.heartbeat, "kv.Peer.Heartbeat"), (.store, "kv.Peer.Store"),
-            (.gather, "kv.Peer.Gather"), (.passOn, "kv.Peer.PassOn"),
-            (.getPositions, "kv.Peer.GetPositions"),
-            (.getCommits, "kv.Peer.GetCommits"),
+            (.changeSettings, "kv.AdminService.ChangeSettings"), (.getTop, "kv.AdminService.GetTop"),
+            (.getPolicy, "kv.AdminService.GetPolicy"), (.changePolicy, "kv.AdminService.ChangePolicy"),
+            (.getPlan, "kv.AdminService.GetPlan"),
+            (.introduce, "kv.PeerService.Introduce"), (.heartbeat, "kv.PeerService.Heartbeat"),
+            (.store, "kv.PeerService.Store"),
+            (.gather, "kv.PeerService.Gather"), (.passOn, "kv.PeerService.PassOn"),
+            (.getPositions, "kv.PeerService.GetPositions"),
+            (.getCommits, "kv.PeerService.GetCommits"),
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))

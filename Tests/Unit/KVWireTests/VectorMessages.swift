@@ -132,7 +132,7 @@ enum VectorMessages {
 
     private static func copy(_ fields: MessageFields) -> ShardCopy {
         ShardCopy(
-            part: ["DIGESTS": .digests, "CALLS": .calls][fields.text("part")] ?? .records,
+            part: ["PART_DIGESTS": .digests, "PART_CALLS": .calls][fields.text("part")] ?? .records,
             view: fields.number("view"),
             since: Version(rawValue: fields.number("since")),
             buckets: fields.bytes("buckets")
@@ -276,15 +276,16 @@ extension MessageFields {
     }
 
     fileprivate var durability: DurabilityLevel {
-        ["DURABLE": .durable, "LOGGED": .logged, "MEMORY": .memory][text("durability")] ?? .ofServer
+        ["DURABILITY_DURABLE": .durable, "DURABILITY_LOGGED": .logged, "DURABILITY_MEMORY": .memory][text("durability")]
+            ?? .ofServer
     }
 
     fileprivate var state: ShardState {
         switch text("state") {
-        case "JOINING": .joining
-        case "SERVING": .serving
-        case "LEAVING": .leaving
-        case "WAITING": .waiting
+        case "SHARD_STATE_JOINING": .joining
+        case "SHARD_STATE_SERVING": .serving
+        case "SHARD_STATE_LEAVING": .leaving
+        case "SHARD_STATE_WAITING": .waiting
         default: .absent
         }
     }

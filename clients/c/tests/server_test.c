@@ -210,7 +210,7 @@ static buffer honest_requests(void) {
     static const uint8_t fields[] = {0x0a, 2, 'n', '2', 0x11, 7, 0, 0, 0, 0, 0, 0, 0, 0x1a, 2, 0x08, 1};
     for (uint32_t id = 10; id < REQUESTS; id++) {
         frame_header header = {.length = sizeof(fields), .type = FRAME_REQUEST, .request_id = id, .auxiliary = 100};
-        header.code = (uint16_t)(0x100 + (id - 10) % kv__peer__descriptor.n_methods);
+        header.code = (uint16_t)(0x100 + (id - 10) % kv__peer_service__descriptor.n_methods);
         append_frame(&stream, header, fields);
     }
     return stream;

@@ -73,7 +73,7 @@ def test_the_numbers_are_ours() -> None:
     }
     for method in Method:
         name = "".join(word.title() for word in method.name.split("_"))
-        service = "Admin" if method is Method.GET_STATUS else "Kv"
+        service = "AdminService" if method is Method.GET_STATUS else "Kv"
         assert numbers["methods"][f"kv.{service}.{name}"]["number"] == method
     assert numbers["header_bytes"] == HEADER_BYTES
     assert PREFACE[-1] == numbers["protocol_version"]

@@ -79,7 +79,11 @@ async def test_a_durable_cluster_gets_one_offer_now_and_then(
     monkeypatch.setattr(replicated_sets, "monotonic", lambda: now)
 
     async def answer(request: Request) -> Answer:
-        if is_durable and request.method is Method.REPLICATE_SET and request.message.durability == kv_pb2.OF_SERVER:
+        if (
+            is_durable
+            and request.method is Method.REPLICATE_SET
+            and request.message.durability == kv_pb2.DURABILITY_UNSPECIFIED
+        ):
             return kv_pb2.ReplicateSetResponse(durable=True).SerializeToString()
         return await cluster[request.node].store(request)
 
@@ -100,7 +104,9 @@ async def test_a_durable_cluster_gets_one_offer_now_and_then(
         assert await offers() == 0
         now += replicated_sets.PROBE_SECONDS
         assert await offers() == 1
-        assert {request.message.durability for request in cluster.requests(Method.SET)} == {kv_pb2.OF_SERVER}
+        assert {request.message.durability for request in cluster.requests(Method.SET)} == {
+            kv_pb2.DURABILITY_UNSPECIFIED
+        }
         now, is_durable = now + replicated_sets.PROBE_SECONDS, False
         assert await offers() == 3
     assert caplog.text.count("saves no round trip") == 1

@@ -210,7 +210,12 @@ async def test_a_write_names_its_level_or_that_of_its_client(cluster: FakeCluste
         await logging.delete("other", durability="memory")
         await logging.increment("third")
     levels = [request.message.durability for request in cluster.requests(*WRITES)]
-    assert levels == [kv_pb2.DURABLE, kv_pb2.OF_SERVER, kv_pb2.MEMORY, kv_pb2.LOGGED]
+    assert levels == [
+        kv_pb2.DURABILITY_DURABLE,
+        kv_pb2.DURABILITY_UNSPECIFIED,
+        kv_pb2.DURABILITY_MEMORY,
+        kv_pb2.DURABILITY_LOGGED,
+    ]
 
 
 async def test_every_write_takes_a_level_and_keeps_its_id_when_it_is_repeated(cluster: FakeCluster) -> None:
@@ -221,7 +226,7 @@ async def test_every_write_takes_a_level_and_keeps_its_id_when_it_is_repeated(cl
             lose_first_answer(cluster["n1"])
             await getattr(client, name)(*arguments, durability="durable")
             sent = cluster["n1"].calls(*WRITES)
-            assert {request.message.durability for request in sent} == {kv_pb2.DURABLE}, name
+            assert {request.message.durability for request in sent} == {kv_pb2.DURABILITY_DURABLE}, name
             assert len(sent) > len({request.call for request in sent}) == (2 if name.endswith("_many") else 1), name
 
 

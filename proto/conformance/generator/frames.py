@@ -97,7 +97,7 @@ def write_frames():
     yield request("set", method, {**apple, "ttl_ms": "60000"})
     yield request("set: with a call id", method, {**apple, "view": "7", "call": CALL})
     yield request("set: of a caller that knows no shards", method, {**apple, "call": {"client": "1", "began_ms": NOW}})
-    every = {"view": "2", "call": dict.fromkeys(CALL, MAX_U64), "durability": "MEMORY"}
+    every = {"view": "2", "call": dict.fromkeys(CALL, MAX_U64), "durability": "DURABILITY_MEMORY"}
     every |= {"condition": {"version": MAX_U64}, "with_old_value": True}
     only_set = {"value": EVERY_BYTE, "ttl_ms": MAX_I64, "with_version": True, "keep_ttl": True}
     yield request("set: every field", method, {"key": EVERY_BYTE, **only_set, **every})
@@ -122,25 +122,25 @@ def write_frames():
     yield response("replicate: taken", method, {"taken": True})
     yield response("replicate: declined", method, {})
     yield response("replicate: declined as durable", method, {"durable": True})
-    method = "kv.Admin.ChangeSettings"
-    settings = {"durability": "LOGGED", "max_key_bytes": 1024, "max_value_bytes": 1 << 20}
+    method = "kv.AdminService.ChangeSettings"
+    settings = {"durability": "DURABILITY_LOGGED", "max_key_bytes": 1024, "max_value_bytes": 1 << 20}
     yield request("change settings", method, settings)
     yield response("change settings", method, {**settings, "revision": "7"})
-    yield request("get policy", "kv.Admin.GetPolicy", {})
-    yield response("get policy", "kv.Admin.GetPolicy", {"planned": True, "replicas": 3})
-    yield request("change policy: end a pause", "kv.Admin.ChangePolicy", {"pause_ms": "0"})
-    yield response("change policy", "kv.Admin.ChangePolicy", {"planned": True, "replicas": 3})
-    yield request("get plan", "kv.Admin.GetPlan", {"node": "n2"})
-    yield response("get plan: no shard map yet", "kv.Admin.GetPlan", {"awaited_nodes": 3})
-    method = "kv.Admin.RaiseVersions"
+    yield request("get policy", "kv.AdminService.GetPolicy", {})
+    yield response("get policy", "kv.AdminService.GetPolicy", {"planned": True, "replicas": 3})
+    yield request("change policy: end a pause", "kv.AdminService.ChangePolicy", {"pause_ms": "0"})
+    yield response("change policy", "kv.AdminService.ChangePolicy", {"planned": True, "replicas": 3})
+    yield request("get plan", "kv.AdminService.GetPlan", {"node": "n2"})
+    yield response("get plan: no shard map yet", "kv.AdminService.GetPlan", {"awaited_nodes": 3})
+    method = "kv.AdminService.RaiseVersions"
     yield request("raise versions", method, {"shard": 3, "above": VERSION})
     yield response("raise versions", method, {})
-    yield request("top", "kv.Admin.GetTop", {"node": "n2"})
-    yield response("top", "kv.Admin.GetTop", {"record_bytes": "4096"})
+    yield request("top", "kv.AdminService.GetTop", {"node": "n2"})
+    yield response("top", "kv.AdminService.GetTop", {"record_bytes": "4096"})
 
 
 def compound_frames():
-    named = {"view": "7", "call": CALL, "durability": "DURABLE"}
+    named = {"view": "7", "call": CALL, "durability": "DURABILITY_DURABLE"}
     method = "kv.Kv.Increment"
     yield request("increment", method, {"key": "6e", "amount": "1"})
     yield request("increment: the limit 0", method, {"key": "6e", "amount": "-1", "limit": "0"})
@@ -184,7 +184,7 @@ def other_frames():
     method = "kv.Kv.GetShardContents"
     yield request("contents: all at once", method, {"shard": 1})
     yield request("contents: a page", method, {"shard": 1048576, "page_token": "00ff61", "max_page_bytes": 2**32 - 1})
-    copy = {"part": "CALLS", "view": "7", "since": VERSION, "buckets": "00ff"}
+    copy = {"part": "PART_CALLS", "view": "7", "since": VERSION, "buckets": "00ff"}
     yield request("contents: for a server", method, {"shard": 1, "copy": copy})
     values = [
         {"key": "61", "value": b"red".hex(), "ttl_ms_remaining": "1", "version": VERSION},
@@ -195,21 +195,28 @@ def other_frames():
     for_servers = {"horizon": VERSION, "digests": ["1", MAX_U64], "calls": "00ff", "wall_ms": NOW}
     tombstone = {"key": "00", "version": VERSION, "deleted": True}
     yield response("contents: for a server", method, {"values": [tombstone], **for_servers})
-    method = "kv.Admin.GetStatus"
+    method = "kv.AdminService.GetStatus"
     yield request("status", method, {})
     view = {"epoch": "7", "members": VIEW["members"], "joining": VIEW["joining"]}
     shards = [
-        {"shard": 1, "state": "SERVING", "keys": "10", "bytes": "1000", "tombstones": "1", "digest": MAX_U64},
+        {
+            "shard": 1,
+            "state": "SHARD_STATE_SERVING",
+            "keys": "10",
+            "bytes": "1000",
+            "tombstones": "1",
+            "digest": MAX_U64,
+        },
         {
             "shard": 2,
-            "state": "JOINING",
+            "state": "SHARD_STATE_JOINING",
             "copied_keys": "5",
             "copied_bytes": MAX_U64,
             "source": "n2",
             "copy_elapsed_ms": NOW,
         },
-        {"shard": 3, "state": "LEAVING", "keys": MAX_U64, **view},
-        {"shard": 4, "state": "WAITING", "awaited": ["n2", "", "n3"]},
+        {"shard": 3, "state": "SHARD_STATE_LEAVING", "keys": MAX_U64, **view},
+        {"shard": 4, "state": "SHARD_STATE_WAITING", "awaited": ["n2", "", "n3"]},
         {"shard": 5},
     ]
     node = {
@@ -242,7 +249,7 @@ def other_frames():
     yield request("view", method, {"shard": 3})
     yield response("view", method, VIEW)
     yield response("view: none yet", method, {"shard": 3, "members": VIEW["members"]})
-    method = "kv.Admin.Recover"
+    method = "kv.AdminService.Recover"
     yield request("recover", method, {"shard": 3, "without": "n2", "confirmed": True})
     yield response("recover", method, {"message": "done", "applies": True})
     method = "kv.Kv.Authenticate"

@@ -9,7 +9,7 @@ from encoding import SCHEMA
 def samples():
     """Each method's name, and the fields of its request and of its response."""
     for method, (_, request, response) in SCHEMA.methods.items():
-        if method.startswith("kv.Peer."):
+        if method.startswith("kv.PeerService."):
             numbers = itertools.count(1)
             yield method, fields_of(request, numbers), fields_of(response, numbers)
 

@@ -5,22 +5,22 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
-ABSENT: ShardState
-ALL_LOST: RecoveryOutcome
 DESCRIPTOR: _descriptor.FileDescriptor
-FILE: PlacementMode
-INCOMPLETE_COPY: RecoveryOutcome
-JOINING: ShardState
-LEAVING: ShardState
-NOTHING_LOST: RecoveryOutcome
-NO_RECOVERY: RecoveryOutcome
-OLDER_COPY: RecoveryOutcome
-PLANNED: PlacementMode
-RECENT_WRITES_LOST: RecoveryOutcome
-SAME_MODE: PlacementMode
-SERVING: ShardState
-STILL_WAITS: RecoveryOutcome
-WAITING: ShardState
+PLACEMENT_MODE_FILE: PlacementMode
+PLACEMENT_MODE_PLANNED: PlacementMode
+PLACEMENT_MODE_UNSPECIFIED: PlacementMode
+RECOVERY_OUTCOME_ALL_LOST: RecoveryOutcome
+RECOVERY_OUTCOME_INCOMPLETE_COPY: RecoveryOutcome
+RECOVERY_OUTCOME_NOTHING_LOST: RecoveryOutcome
+RECOVERY_OUTCOME_OLDER_COPY: RecoveryOutcome
+RECOVERY_OUTCOME_RECENT_WRITES_LOST: RecoveryOutcome
+RECOVERY_OUTCOME_STILL_WAITS: RecoveryOutcome
+RECOVERY_OUTCOME_UNSPECIFIED: RecoveryOutcome
+SHARD_STATE_JOINING: ShardState
+SHARD_STATE_LEAVING: ShardState
+SHARD_STATE_SERVING: ShardState
+SHARD_STATE_UNSPECIFIED: ShardState
+SHARD_STATE_WAITING: ShardState
 
 class ChangePolicyRequest(_message.Message):
     __slots__ = ["add", "min_members", "mode", "pause_ms", "remove", "replace_after_ms", "replicas"]

@@ -5,10 +5,10 @@ from google.protobuf import message as _message
 from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
-DURABLE: Durability
-LOGGED: Durability
-MEMORY: Durability
-OF_SERVER: Durability
+DURABILITY_DURABLE: Durability
+DURABILITY_LOGGED: Durability
+DURABILITY_MEMORY: Durability
+DURABILITY_UNSPECIFIED: Durability
 
 class AuthenticateRequest(_message.Message):
     __slots__ = ["token"]
@@ -349,10 +349,10 @@ class ShardCopy(_message.Message):
     class Part(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = []
     BUCKETS_FIELD_NUMBER: _ClassVar[int]
-    CALLS: ShardCopy.Part
-    DIGESTS: ShardCopy.Part
+    PART_CALLS: ShardCopy.Part
+    PART_DIGESTS: ShardCopy.Part
     PART_FIELD_NUMBER: _ClassVar[int]
-    RECORDS: ShardCopy.Part
+    PART_UNSPECIFIED: ShardCopy.Part
     SINCE_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     buckets: bytes

@@ -12,7 +12,12 @@ from .arguments import Durability, Duration, durability, number, seconds
 from .errors import InvalidArgumentError
 
 File = str | os.PathLike[str]
-_LEVELS = {None: kv_pb2.OF_SERVER, "memory": kv_pb2.MEMORY, "logged": kv_pb2.LOGGED, "durable": kv_pb2.DURABLE}
+_LEVELS = {
+    None: kv_pb2.DURABILITY_UNSPECIFIED,
+    "memory": kv_pb2.DURABILITY_MEMORY,
+    "logged": kv_pb2.DURABILITY_LOGGED,
+    "durable": kv_pb2.DURABILITY_DURABLE,
+}
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -30,17 +30,17 @@ class ReplicatedSets:
         """Whether the Set would be offered now. Only the primary can judge a condition or tell an old value."""
         if request.HasField("condition") or request.with_old_value or request.keep_ttl:
             return False
-        if request.durability == kv_pb2.DURABLE:
+        if request.durability == kv_pb2.DURABILITY_DURABLE:
             self._report_once()
             return False
         probe_at = self._next_probe_at
-        return request.durability != kv_pb2.OF_SERVER or probe_at is None or monotonic() >= probe_at
+        return request.durability != kv_pb2.DURABILITY_UNSPECIFIED or probe_at is None or monotonic() >= probe_at
 
     def admit(self, request: kv_pb2.SetRequest) -> bool:
         """The same for a Set that begins, which may be the next probe."""
         if not self.applies_to(request):
             return False
-        if request.durability == kv_pb2.OF_SERVER and self._next_probe_at is not None:
+        if request.durability == kv_pb2.DURABILITY_UNSPECIFIED and self._next_probe_at is not None:
             self._next_probe_at = monotonic() + PROBE_SECONDS
         return True
 
@@ -49,7 +49,7 @@ class ReplicatedSets:
         if response.durable:
             self._next_probe_at = monotonic() + PROBE_SECONDS
             self._report_once()
-        elif response.taken and durability == kv_pb2.OF_SERVER:
+        elif response.taken and durability == kv_pb2.DURABILITY_UNSPECIFIED:
             self._next_probe_at = None
 
     def _report_once(self) -> None:
