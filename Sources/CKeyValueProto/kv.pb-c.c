@@ -649,6 +649,63 @@ void   kv__lock_request__free_unpacked
   assert(message->base.descriptor == &kv__lock_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__run_request__watched_key__init
+                     (Kv__RunRequest__WatchedKey         *message)
+{
+  static const Kv__RunRequest__WatchedKey init_value = KV__RUN_REQUEST__WATCHED_KEY__INIT;
+  *message = init_value;
+}
+void   kv__run_request__acl__init
+                     (Kv__RunRequest__Acl         *message)
+{
+  static const Kv__RunRequest__Acl init_value = KV__RUN_REQUEST__ACL__INIT;
+  *message = init_value;
+}
+void   kv__run_request__init
+                     (Kv__RunRequest         *message)
+{
+  static const Kv__RunRequest init_value = KV__RUN_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__run_request__get_packed_size
+                     (const Kv__RunRequest *message)
+{
+  assert(message->base.descriptor == &kv__run_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__run_request__pack
+                     (const Kv__RunRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__run_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__run_request__pack_to_buffer
+                     (const Kv__RunRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__run_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__RunRequest *
+       kv__run_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__RunRequest *)
+     protobuf_c_message_unpack (&kv__run_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__run_request__free_unpacked
+                     (Kv__RunRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__run_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__scan_request__init
                      (Kv__ScanRequest         *message)
 {
@@ -3023,6 +3080,315 @@ const ProtobufCMessageDescriptor kv__lock_request__descriptor =
   (ProtobufCMessageInit) kv__lock_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor kv__run_request__watched_key__field_descriptors[2] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest__WatchedKey, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest__WatchedKey, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__run_request__watched_key__field_indices_by_name[] = {
+  0,   /* field[0] = key */
+  1,   /* field[1] = version */
+};
+static const ProtobufCIntRange kv__run_request__watched_key__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__run_request__watched_key__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.RunRequest.WatchedKey",
+  "WatchedKey",
+  "Kv__RunRequest__WatchedKey",
+  "kv",
+  sizeof(Kv__RunRequest__WatchedKey),
+  2,
+  kv__run_request__watched_key__field_descriptors,
+  kv__run_request__watched_key__field_indices_by_name,
+  1,  kv__run_request__watched_key__number_ranges,
+  (ProtobufCMessageInit) kv__run_request__watched_key__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__run_request__acl__field_descriptors[3] =
+{
+  {
+    "token_name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest__Acl, token_name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "read_prefixes",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Kv__RunRequest__Acl, n_read_prefixes),
+    offsetof(Kv__RunRequest__Acl, read_prefixes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "write_prefixes",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Kv__RunRequest__Acl, n_write_prefixes),
+    offsetof(Kv__RunRequest__Acl, write_prefixes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__run_request__acl__field_indices_by_name[] = {
+  1,   /* field[1] = read_prefixes */
+  0,   /* field[0] = token_name */
+  2,   /* field[2] = write_prefixes */
+};
+static const ProtobufCIntRange kv__run_request__acl__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__run_request__acl__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.RunRequest.Acl",
+  "Acl",
+  "Kv__RunRequest__Acl",
+  "kv",
+  sizeof(Kv__RunRequest__Acl),
+  3,
+  kv__run_request__acl__field_descriptors,
+  kv__run_request__acl__field_indices_by_name,
+  1,  kv__run_request__acl__number_ranges,
+  (ProtobufCMessageInit) kv__run_request__acl__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[13] =
+{
+  {
+    "database",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, database),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "commands",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, commands),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "partition",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, partition),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "view",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, view),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "call",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, call),
+    &kv__call_id__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "durability",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, durability),
+    &kv__durability__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "request_id",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, request_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "resp3",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, resp3),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "atomic",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, atomic),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "read_only",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, read_only),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_version",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, with_version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "watched",
+    12,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__RunRequest, n_watched),
+    offsetof(Kv__RunRequest, watched),
+    &kv__run_request__watched_key__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "acls",
+    13,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__RunRequest, n_acls),
+    offsetof(Kv__RunRequest, acls),
+    &kv__run_request__acl__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__run_request__field_indices_by_name[] = {
+  12,   /* field[12] = acls */
+  8,   /* field[8] = atomic */
+  4,   /* field[4] = call */
+  1,   /* field[1] = commands */
+  0,   /* field[0] = database */
+  5,   /* field[5] = durability */
+  2,   /* field[2] = partition */
+  9,   /* field[9] = read_only */
+  6,   /* field[6] = request_id */
+  7,   /* field[7] = resp3 */
+  3,   /* field[3] = view */
+  11,   /* field[11] = watched */
+  10,   /* field[10] = with_version */
+};
+static const ProtobufCIntRange kv__run_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 13 }
+};
+const ProtobufCMessageDescriptor kv__run_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.RunRequest",
+  "RunRequest",
+  "Kv__RunRequest",
+  "kv",
+  sizeof(Kv__RunRequest),
+  13,
+  kv__run_request__field_descriptors,
+  kv__run_request__field_indices_by_name,
+  1,  kv__run_request__number_ranges,
+  (ProtobufCMessageInit) kv__run_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[4] =
 {
   {
@@ -4547,7 +4913,7 @@ const ProtobufCEnumDescriptor kv__durability__descriptor =
   kv__durability__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor kv__kv__method_descriptors[15] =
+static const ProtobufCMethodDescriptor kv__kv__method_descriptors[16] =
 {
   { "Get", &kv__get_request__descriptor, &kv__get_response__descriptor },
   { "Set", &kv__set_request__descriptor, &kv__set_response__descriptor },
@@ -4564,6 +4930,7 @@ static const ProtobufCMethodDescriptor kv__kv__method_descriptors[15] =
   { "GetView", &kv__get_view_request__descriptor, &kv__view__descriptor },
   { "Authenticate", &kv__authenticate_request__descriptor, &kv__authenticate_response__descriptor },
   { "ReplicateSet", &kv__set_request__descriptor, &kv__replicate_set_response__descriptor },
+  { "Run", &kv__run_request__descriptor, &kv__write_response__descriptor },
 };
 const unsigned kv__kv__method_indices_by_name[] = {
   13,        /* Authenticate */
@@ -4575,6 +4942,7 @@ const unsigned kv__kv__method_indices_by_name[] = {
   4,        /* Increment */
   7,        /* Lock */
   14,        /* ReplicateSet */
+  15,        /* Run */
   8,        /* Scan */
   1,        /* Set */
   5,        /* Touch */
@@ -4589,7 +4957,7 @@ const ProtobufCServiceDescriptor kv__kv__descriptor =
   "Kv",
   "Kv__Kv",
   "kv",
-  15,
+  16,
   kv__kv__method_descriptors,
   kv__kv__method_indices_by_name
 };
@@ -4712,6 +5080,14 @@ void kv__kv__replicate_set(ProtobufCService *service,
 {
   assert(service->descriptor == &kv__kv__descriptor);
   service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__kv__run(ProtobufCService *service,
+                 const Kv__RunRequest *input,
+                 Kv__WriteResponse_Closure closure,
+                 void *closure_data)
+{
+  assert(service->descriptor == &kv__kv__descriptor);
+  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__kv__init (Kv__Kv_Service *service,
                    Kv__Kv_ServiceDestroy destroy)

@@ -25,6 +25,11 @@ extension IncrementRequest: MutationRequest {}
 extension TouchRequest: MutationRequest {}
 extension LockRequest: MutationRequest {}
 
+extension RunRequest: MutationRequest {
+    /// The hash tag that all its records begin with.
+    package var key: [UInt8] { RedisPartition(database: database, number: partition)?.tag ?? [] }
+}
+
 extension TransactRequest: MutationRequest {
     /// The first key; empty = the transaction has none.
     package var key: [UInt8] { checks.first?.key ?? (then.first ?? otherwise.first)?.key ?? [] }

@@ -69,6 +69,10 @@ package final class RequestDecoder {
         kv__lock_request__unpack(allocator, payload.count, payload.start)
     }
 
+    package func run(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__RunRequest>? {
+        kv__run_request__unpack(allocator, payload.count, payload.start)
+    }
+
     package func store(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__StoreRequest>? {
         kv__store_request__unpack(allocator, payload.count, payload.start)
     }

@@ -74,4 +74,6 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case wrongClock = 15
     /// INVALID_ARGUMENT: the shard remembers this id from a different request. Nothing was written.
     case idReused = 16
+    /// FAILED_PRECONDITION: the Run names no partition, but its Redis database is sharded. Nothing was written.
+    case shardedDatabase = 17
 }

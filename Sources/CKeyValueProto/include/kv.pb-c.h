@@ -31,6 +31,9 @@ typedef struct Kv__TransactRequest Kv__TransactRequest;
 typedef struct Kv__TransactRequest__Check Kv__TransactRequest__Check;
 typedef struct Kv__TransactRequest__Operation Kv__TransactRequest__Operation;
 typedef struct Kv__LockRequest Kv__LockRequest;
+typedef struct Kv__RunRequest Kv__RunRequest;
+typedef struct Kv__RunRequest__WatchedKey Kv__RunRequest__WatchedKey;
+typedef struct Kv__RunRequest__Acl Kv__RunRequest__Acl;
 typedef struct Kv__ScanRequest Kv__ScanRequest;
 typedef struct Kv__ScanResponse Kv__ScanResponse;
 typedef struct Kv__ScanResponse__Item Kv__ScanResponse__Item;
@@ -583,6 +586,95 @@ struct  Kv__LockRequest
 #define KV__LOCK_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__lock_request__descriptor) \
     , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, (char *)protobuf_c_empty_string }
+
+
+struct  Kv__RunRequest__WatchedKey
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData key;
+  /*
+   * As the command WATCH returned it in an earlier Run; 0 = the key had no value.
+   */
+  uint64_t version;
+};
+#define KV__RUN_REQUEST__WATCHED_KEY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__run_request__watched_key__descriptor) \
+    , {0,NULL}, 0 }
+
+
+/*
+ * The key prefixes that a token allows. An empty prefix allows all keys.
+ */
+struct  Kv__RunRequest__Acl
+{
+  ProtobufCMessage base;
+  char *token_name;
+  size_t n_read_prefixes;
+  ProtobufCBinaryData *read_prefixes;
+  size_t n_write_prefixes;
+  ProtobufCBinaryData *write_prefixes;
+};
+#define KV__RUN_REQUEST__ACL__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__run_request__acl__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
+
+
+/*
+ * Executes Redis commands on one shard, in order. All that they write becomes visible at once. A command's error is its
+ * reply, and the next commands still run. docs/redis.md lists the commands. In the response:
+ * - `value` has the replies in RESP, one for each command that ran;
+ * - `counter` is the number of commands at the end that did not run, because the Run grew too large: send them again;
+ * - `condition_failed` says that a watched key has changed, and that no command ran;
+ * - `version`, on request, is a point in the shard's history that a Watch can start `after` without missing a change.
+ */
+struct  Kv__RunRequest
+{
+  ProtobufCMessage base;
+  /*
+   * 0 to 15.
+   */
+  uint32_t database;
+  /*
+   * RESP arrays of bulk strings, one after the other.
+   */
+  ProtobufCBinaryData commands;
+  /*
+   * For a sharded database: 1 + the hash slot of all keys, or 16,385 if the commands have none. Otherwise 0; a sharded
+   * database refuses that with the reason shardedDatabase.
+   */
+  uint32_t partition;
+  /*
+   * The next four fields are those of SetRequest.
+   */
+  uint64_t view;
+  Kv__CallId *call;
+  Kv__Durability durability;
+  char *request_id;
+  /*
+   * Reply in RESP3 instead of RESP2.
+   */
+  protobuf_c_boolean resp3;
+  /*
+   * Run all commands or none, as EXEC does.
+   */
+  protobuf_c_boolean atomic;
+  /*
+   * No command may write. Any member of the shard can then answer, and the shard does not keep the result.
+   */
+  protobuf_c_boolean read_only;
+  protobuf_c_boolean with_version;
+  size_t n_watched;
+  Kv__RunRequest__WatchedKey **watched;
+  /*
+   * A command must satisfy all of them. The node that knows the caller adds that caller's ACL, because only the primary
+   * learns which keys a script uses.
+   */
+  size_t n_acls;
+  Kv__RunRequest__Acl **acls;
+};
+#define KV__RUN_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__run_request__descriptor) \
+    , 0, {0,NULL}, 0, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0,NULL }
 
 
 /*
@@ -1280,6 +1372,31 @@ Kv__LockRequest *
 void   kv__lock_request__free_unpacked
                      (Kv__LockRequest *message,
                       ProtobufCAllocator *allocator);
+/* Kv__RunRequest__WatchedKey methods */
+void   kv__run_request__watched_key__init
+                     (Kv__RunRequest__WatchedKey         *message);
+/* Kv__RunRequest__Acl methods */
+void   kv__run_request__acl__init
+                     (Kv__RunRequest__Acl         *message);
+/* Kv__RunRequest methods */
+void   kv__run_request__init
+                     (Kv__RunRequest         *message);
+size_t kv__run_request__get_packed_size
+                     (const Kv__RunRequest   *message);
+size_t kv__run_request__pack
+                     (const Kv__RunRequest   *message,
+                      uint8_t             *out);
+size_t kv__run_request__pack_to_buffer
+                     (const Kv__RunRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__RunRequest *
+       kv__run_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__run_request__free_unpacked
+                     (Kv__RunRequest *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__ScanRequest methods */
 void   kv__scan_request__init
                      (Kv__ScanRequest         *message);
@@ -1643,6 +1760,15 @@ typedef void (*Kv__TransactRequest_Closure)
 typedef void (*Kv__LockRequest_Closure)
                  (const Kv__LockRequest *message,
                   void *closure_data);
+typedef void (*Kv__RunRequest__WatchedKey_Closure)
+                 (const Kv__RunRequest__WatchedKey *message,
+                  void *closure_data);
+typedef void (*Kv__RunRequest__Acl_Closure)
+                 (const Kv__RunRequest__Acl *message,
+                  void *closure_data);
+typedef void (*Kv__RunRequest_Closure)
+                 (const Kv__RunRequest *message,
+                  void *closure_data);
 typedef void (*Kv__ScanRequest_Closure)
                  (const Kv__ScanRequest *message,
                   void *closure_data);
@@ -1767,6 +1893,10 @@ struct Kv__Kv_Service
                         const Kv__SetRequest *input,
                         Kv__ReplicateSetResponse_Closure closure,
                         void *closure_data);
+  void (*run)(Kv__Kv_Service *service,
+              const Kv__RunRequest *input,
+              Kv__WriteResponse_Closure closure,
+              void *closure_data);
 };
 typedef void (*Kv__Kv_ServiceDestroy)(Kv__Kv_Service *);
 void kv__kv__init (Kv__Kv_Service *service,
@@ -1789,7 +1919,8 @@ void kv__kv__init (Kv__Kv_Service *service,
       function_prefix__ ## get_shard_map,\
       function_prefix__ ## get_view,\
       function_prefix__ ## authenticate,\
-      function_prefix__ ## replicate_set  }
+      function_prefix__ ## replicate_set,\
+      function_prefix__ ## run  }
 void kv__kv__get(ProtobufCService *service,
                  const Kv__GetRequest *input,
                  Kv__GetResponse_Closure closure,
@@ -1850,6 +1981,10 @@ void kv__kv__replicate_set(ProtobufCService *service,
                            const Kv__SetRequest *input,
                            Kv__ReplicateSetResponse_Closure closure,
                            void *closure_data);
+void kv__kv__run(ProtobufCService *service,
+                 const Kv__RunRequest *input,
+                 Kv__WriteResponse_Closure closure,
+                 void *closure_data);
 
 /* --- descriptors --- */
 
@@ -1870,6 +2005,9 @@ extern const ProtobufCMessageDescriptor kv__transact_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__transact_request__check__descriptor;
 extern const ProtobufCMessageDescriptor kv__transact_request__operation__descriptor;
 extern const ProtobufCMessageDescriptor kv__lock_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__run_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__run_request__watched_key__descriptor;
+extern const ProtobufCMessageDescriptor kv__run_request__acl__descriptor;
 extern const ProtobufCMessageDescriptor kv__scan_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__scan_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__scan_response__item__descriptor;

@@ -963,6 +963,225 @@ package struct LockRequest: GeneratedMessage, Hashable {
     }
 }
 
+/// Executes Redis commands on one shard, in order. All that they write becomes visible at once. A command's error is its
+/// reply, and the next commands still run. docs/redis.md lists the commands. In the response:
+/// - `value` has the replies in RESP, one for each command that ran;
+/// - `counter` is the number of commands at the end that did not run, because the Run grew too large: send them again;
+/// - `condition_failed` says that a watched key has changed, and that no command ran;
+/// - `version`, on request, is a point in the shard's history that a Watch can start `after` without missing a change.
+package struct RunRequest: GeneratedMessage, Hashable {
+    /// 0 to 15.
+    package var database: Int
+    /// RESP arrays of bulk strings, one after the other.
+    package var commands: [UInt8]
+    /// For a sharded database: 1 + the hash slot of all keys, or 16,385 if the commands have none. Otherwise 0; a sharded
+    /// database refuses that with the reason shardedDatabase.
+    package var partition: Int
+    /// The next four fields are those of SetRequest.
+    package var view: UInt64
+    package var call: CallID
+    package var durability: DurabilityLevel
+    package var requestID: String
+    /// Reply in RESP3 instead of RESP2.
+    package var resp3: Bool
+    /// Run all commands or none, as EXEC does.
+    package var atomic: Bool
+    /// No command may write. Any member of the shard can then answer, and the shard does not keep the result.
+    package var readOnly: Bool
+    package var withVersion: Bool
+    package var watched: [RunRequest.WatchedKey]
+    /// A command must satisfy all of them. The node that knows the caller adds that caller's ACL, because only the primary
+    /// learns which keys a script uses.
+    package var acls: [RunRequest.Acl]
+
+    package init(
+        database: Int = 0,
+        commands: [UInt8] = [],
+        partition: Int = 0,
+        view: UInt64 = 0,
+        call: CallID = .none,
+        durability: DurabilityLevel = .durabilityUnspecified,
+        requestID: String = "",
+        resp3: Bool = false,
+        atomic: Bool = false,
+        readOnly: Bool = false,
+        withVersion: Bool = false,
+        watched: [RunRequest.WatchedKey] = [],
+        acls: [RunRequest.Acl] = []
+    ) {
+        self.database = database
+        self.commands = commands
+        self.partition = partition
+        self.view = view
+        self.call = call
+        self.durability = durability
+        self.requestID = requestID
+        self.resp3 = resp3
+        self.atomic = atomic
+        self.readOnly = readOnly
+        self.withVersion = withVersion
+        self.watched = watched
+        self.acls = acls
+    }
+
+    package init(_ message: Kv__RunRequest) {
+        self.database = Int(clamping: message.database)
+        self.commands = [UInt8](message.commands.view)
+        self.partition = Int(clamping: message.partition)
+        self.view = message.view
+        self.call = CallID(message.call)
+        self.durability = DurabilityLevel(message.durability)
+        self.requestID = String(cString: message.request_id!)
+        self.resp3 = message.resp3 != 0
+        self.atomic = message.atomic != 0
+        self.readOnly = message.read_only != 0
+        self.withVersion = message.with_version != 0
+        self.watched = UnsafeBufferPointer(start: message.watched, count: message.n_watched).map { RunRequest.WatchedKey($0!.pointee) }
+        self.acls = UnsafeBufferPointer(start: message.acls, count: message.n_acls).map { RunRequest.Acl($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 75
+        count += self.commands.count
+        count += self.call.maxEncodedBytes
+        count += self.requestID.utf8.count
+        count += 7 * self.watched.count
+        for element in self.watched { count += element.maxEncodedBytes }
+        count += 7 * self.acls.count
+        for element in self.acls { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__RunRequest {
+        var message = Kv__RunRequest()
+        kv__run_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__RunRequest {
+        var message = Self.blank
+        message.database = UInt32(clamping: self.database)
+        message.commands = self.commands.viewed
+        message.partition = UInt32(clamping: self.partition)
+        message.view = self.view
+        message.call = self.call.stored(in: &arena)
+        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
+        message.request_id = arena.text(self.requestID)
+        message.resp3 = self.resp3 ? 1 : 0
+        message.atomic = self.atomic ? 1 : 0
+        message.read_only = self.readOnly ? 1 : 0
+        message.with_version = self.withVersion ? 1 : 0
+        message.n_watched = self.watched.count
+        message.watched = arena.list(self.watched) { element, arena in element.stored(in: &arena) }
+        message.n_acls = self.acls.count
+        message.acls = arena.list(self.acls) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+extension RunRequest {
+    package struct WatchedKey: GeneratedMessage, Hashable {
+        package var key: [UInt8]
+        /// As the command WATCH returned it in an earlier Run; 0 = the key had no value.
+        package var version: Version
+
+        package init(
+            key: [UInt8] = [],
+            version: Version = .none
+        ) {
+            self.key = key
+            self.version = version
+        }
+
+        package init(_ message: Kv__RunRequest__WatchedKey) {
+            self.key = [UInt8](message.key.view)
+            self.version = Version(rawValue: message.version)
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 17
+            count += self.key.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__RunRequest__WatchedKey {
+            var message = Kv__RunRequest__WatchedKey()
+            kv__run_request__watched_key__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__RunRequest__WatchedKey {
+            var message = Self.blank
+            message.key = self.key.viewed
+            message.version = self.version.rawValue
+            return message
+        }
+    }
+}
+
+extension RunRequest {
+    /// The key prefixes that a token allows. An empty prefix allows all keys.
+    package struct Acl: GeneratedMessage, Hashable {
+        package var tokenName: String
+        package var readPrefixes: [[UInt8]]
+        package var writePrefixes: [[UInt8]]
+
+        package init(
+            tokenName: String = "",
+            readPrefixes: [[UInt8]] = [],
+            writePrefixes: [[UInt8]] = []
+        ) {
+            self.tokenName = tokenName
+            self.readPrefixes = readPrefixes
+            self.writePrefixes = writePrefixes
+        }
+
+        package init(_ message: Kv__RunRequest__Acl) {
+            self.tokenName = String(cString: message.token_name!)
+            self.readPrefixes = UnsafeBufferPointer(start: message.read_prefixes, count: message.n_read_prefixes).map { [UInt8]($0.view) }
+            self.writePrefixes = UnsafeBufferPointer(start: message.write_prefixes, count: message.n_write_prefixes).map { [UInt8]($0.view) }
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 21
+            count += self.tokenName.utf8.count
+            count += 7 * self.readPrefixes.count
+            for element in self.readPrefixes { count += element.count }
+            count += 7 * self.writePrefixes.count
+            for element in self.writePrefixes { count += element.count }
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__RunRequest__Acl {
+            var message = Kv__RunRequest__Acl()
+            kv__run_request__acl__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__RunRequest__Acl {
+            var message = Self.blank
+            message.token_name = arena.text(self.tokenName)
+            message.n_read_prefixes = self.readPrefixes.count
+            message.read_prefixes = arena.list(self.readPrefixes) { element, arena in element.viewed }
+            message.n_write_prefixes = self.writePrefixes.count
+            message.write_prefixes = arena.list(self.writePrefixes) { element, arena in element.viewed }
+            return message
+        }
+    }
+}
+
 /// Lists the keys of the whole cluster that begin with a prefix, a page at a time and in no order. Any node answers. A
 /// key that has a value from the first page to the last comes at least once.
 package struct ScanRequest: GeneratedMessage, Hashable {

@@ -30,6 +30,8 @@ extension Method {
     @inlinable public static var authenticate: Method { Method(rawValue: 0x0008) }
     /// `kv.Kv.ReplicateSet`.
     @inlinable public static var replicateSet: Method { Method(rawValue: 0x0009) }
+    /// `kv.Kv.Run`.
+    @inlinable public static var run: Method { Method(rawValue: 0x0016) }
     /// `kv.AdminService.GetStatus`.
     @inlinable public static var getStatus: Method { Method(rawValue: 0x0004) }
     /// `kv.AdminService.Recover`.
@@ -85,6 +87,7 @@ extension Method {
         (.getPolicy, "kv.AdminService.GetPolicy"),
         (.changePolicy, "kv.AdminService.ChangePolicy"),
         (.getPlan, "kv.AdminService.GetPlan"),
+        (.run, "kv.Kv.Run"),
         (.introduce, "kv.PeerService.Introduce"),
         (.heartbeat, "kv.PeerService.Heartbeat"),
         (.store, "kv.PeerService.Store"),
@@ -158,6 +161,11 @@ extension GetViewRequest: RequestMessage {
 extension AuthenticateRequest: RequestMessage {
     package typealias Response = AuthenticateResponse
     package static var method: Method { .authenticate }
+}
+
+extension RunRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .run }
 }
 
 extension GetStatusRequest: RequestMessage {

@@ -1,0 +1,53 @@
+/// Bytes that somebody else owns.
+package typealias Bytes = UnsafeRawBufferPointer
+
+/// The records of one partition of a database, as the commands of one Run see them.
+///
+/// A keyspace shows its own writes, and hides expired values. It copies the names and values that it is given. The
+/// values that it returns stay valid until the Run ends, even after their keys are overwritten.
+package protocol Keyspace: AnyObject {
+    /// The time of the whole Run, in milliseconds since 1970.
+    var now: Int64 { get }
+    /// The version that the Run's writes will get.
+    var version: UInt64 { get }
+    /// The size of the longest value that `set` accepts, in bytes. A longer one fails the whole Run.
+    var maxValueBytes: Int { get }
+    /// The Run has written so much that it should end after the current command, unless it is atomic.
+    var isFull: Bool { get }
+
+    /// Why the caller may not use a key or a channel; nil if it may. Ask before reading or writing.
+    func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle?
+
+    func find(_ name: Bytes, in space: RecordSpace) -> KeyspaceRecord?
+    /// - Parameter expiresAt: later than `now`, in milliseconds since 1970; 0 means never.
+    func set(_ name: Bytes, in space: RecordSpace, to value: Bytes, expiresAt: Int64)
+    /// Changes the expiry of a record that exists, which replicates without the value.
+    func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64)
+    func delete(_ name: Bytes, in space: RecordSpace)
+}
+
+/// A value in a `Keyspace`.
+package struct KeyspaceRecord {
+    package var value: Bytes
+    /// In milliseconds since 1970; 0 means never.
+    package var expiresAt: Int64
+    package var version: UInt64
+
+    package init(value: Bytes, expiresAt: Int64, version: UInt64) {
+        self.value = value
+        self.expiresAt = expiresAt
+        self.version = version
+    }
+}
+
+/// Why a command may not use a key.
+package enum KeyObstacle: UInt8, Sendable {
+    /// The caller's token does not allow it: NOPERM.
+    case denied
+    /// The database is sharded, and the key belongs to another hash slot: CROSSSLOT.
+    case otherSlot
+    /// The key is longer than the cluster's limit.
+    case tooLong
+    /// The command writes, but its Run is read-only.
+    case readOnly
+}

@@ -1,0 +1,63 @@
+package import KVWire
+
+/// The kinds of records that a Redis database has. A record's key is its partition's hash tag, then the separator of
+/// its space, then its name: the Redis key `cart` of database 0 is the record `{db0}:cart`.
+package enum RecordSpace: UInt8, Sendable {
+    /// Named by the Redis key.
+    case key
+    /// The source of a Lua script, named by its SHA-1 in lowercase hexadecimal digits.
+    case script
+    /// A published message. Its name begins with `messagePrefix(ofChannel:)`, and continues with the Run's version
+    /// (8 bytes) and the message's index in the Run (4 bytes), both big-endian.
+    case message
+    /// One record with an empty name, whose value is a `DatabaseLayout`. An ordinary database does not have it.
+    case layout
+
+    package var separator: StaticString {
+        switch self {
+        case .key: ":"
+        case .script: "!s"
+        case .message: "!m"
+        case .layout: "!layout"
+        }
+    }
+
+    /// What the keys of this space's records begin with.
+    package func prefix(in partition: RedisPartition) -> [UInt8] {
+        partition.tag + Bytes(start: separator.utf8Start, count: separator.utf8CodeUnitCount)
+    }
+
+    /// What the names of a channel's messages begin with. It includes the length, so it matches no longer channel.
+    package static func messagePrefix(ofChannel channel: some Collection<UInt8>) -> [UInt8] {
+        Array("\(channel.count):".utf8) + channel
+    }
+
+    /// The key by which ACLs judge a record, or a prefix of records: `{db0}:K` for the Redis key or channel `K`, whether
+    /// or not its database is sharded. Returns nil for all other records.
+    package static func aclKey(ofRecord key: Bytes) -> [UInt8]? {
+        func skipDigits(_ text: Slice<Bytes>) -> Slice<Bytes> { text.drop { $0 &- UInt8(ascii: "0") < 10 } }
+        guard key.starts(with: "{db".utf8) else { return nil }
+        var rest = skipDigits(key.dropFirst(3))
+        let database = Array(key[..<rest.startIndex]) + "}:".utf8
+        if rest.first == UInt8(ascii: ".") {
+            rest = skipDigits(rest.dropFirst())
+            // A prefix that ends within the tag covers keys of every name.
+            if rest.isEmpty { return database }
+        }
+        if rest.starts(with: "}:".utf8) { return database + rest.dropFirst(2) }
+        guard rest.starts(with: "}!m".utf8) else { return nil }
+        let channel = skipDigits(rest.dropFirst(3))
+        guard channel.first == UInt8(ascii: ":"),
+            let length = Int(String(decoding: rest.dropFirst(3)[..<channel.startIndex], as: UTF8.self))
+        else { return nil }
+        return database + channel.dropFirst().prefix(length)
+    }
+}
+
+/// The value of a database's `RecordSpace.layout` record.
+package enum DatabaseLayout: String, Sendable {
+    /// An operator is checking that the database is empty. Commands wait meanwhile.
+    case changing
+    /// The keys spread over all shards by their hash slots. This is permanent.
+    case sharded
+}

@@ -1,0 +1,34 @@
+/// The part of a Redis database that one Run can reach. All its records begin with one hash tag, so they share a shard.
+///
+/// An ordinary database is one partition, `{db3}`. A sharded database has one for each hash slot, such as `{db3.1207}`,
+/// and keeps only its scripts under `{db3}`.
+package struct RedisPartition: Sendable, Hashable {
+    package static var databaseCount: Int { 16 }
+    package static var slotCount: Int { 16384 }
+
+    package let database: Int
+    /// The value of `RunRequest.partition`.
+    package let number: Int
+
+    /// Returns nil if either number is out of range.
+    package init?(database: Int, number: Int) {
+        guard (0..<Self.databaseCount).contains(database), (0...Self.slotCount + 1).contains(number) else { return nil }
+        self.database = database
+        self.number = number
+    }
+
+    /// The only partition of an ordinary database.
+    package init(whole database: Int) { (self.database, number) = (database, 0) }
+
+    /// A partition of a sharded database.
+    /// - Parameter slot: nil for commands without keys.
+    package init(sharded database: Int, slot: Int?) {
+        (self.database, number) = (database, 1 + (slot ?? Self.slotCount))
+    }
+
+    package var isSharded: Bool { number > 0 }
+    package var slot: Int? { (1...Self.slotCount).contains(number) ? number - 1 : nil }
+
+    /// The hash tag, with its braces.
+    package var tag: [UInt8] { Array((slot.map { "{db\(database).\($0)}" } ?? "{db\(database)}").utf8) }
+}
