@@ -168,6 +168,11 @@ def camel(name):
     return f"`{name}`" if name in SWIFT_KEYWORDS else name
 
 
+def case_name(enum, value):
+    name = value.words[0]
+    return CASE_NAMES.get(name) or camel(name.removeprefix(snake(enum.words[1]).upper() + "_"))
+
+
 def type_name(path):
     parent, _, name = path.rpartition(".")
     return TYPE_NAMES.get(path) or NOT_GENERATED.get(path) or (f"{type_name(parent)}.{name}" if parent else name)
@@ -237,7 +242,7 @@ class Field:
             sys.exit(f"error: {path} has the type {proto_type}, which has no Swift form; add it to NUMBERS")
         swift = type_name(found.path)
         if found.words[0] == "enum":
-            first = "." + camel(found.body[0].words[0])
+            first = "." + case_name(found, found.body[0])
             return Kind(swift, first, swift + "({})", c_type(found.path) + "(UInt32({}.rawValue))", 2)
         default, from_c = (".none", "({})") if swift == "CallID" else ("nil", "({}!.pointee)")
         return Kind(swift, default, swift + from_c, "{}.stored(in: &arena)", LENGTH_BYTES, "{}.maxEncodedBytes")
@@ -357,9 +362,8 @@ def message(statement, types):
 def enum(statement):
     """An enum outside of a message is public, so that other modules can inline its conversion."""
     access, inlinable = ("package", "") if "." in statement.path else ("public", "@inlinable ")
-    prefix = snake(statement.words[1]).upper() + "_"
     values = [
-        (value, CASE_NAMES.get(value.words[0]) or camel(value.words[0].removeprefix(prefix)), value.words[1])
+        (value, case_name(statement, value), value.words[1])
         for value in statement.body
         if value.words[0].isupper()
     ]

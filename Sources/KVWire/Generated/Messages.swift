@@ -224,7 +224,7 @@ package struct SetRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .durabilityUnspecified,
+        durability: DurabilityLevel = .ofServer,
         condition: WriteCondition? = nil,
         withVersion: Bool = false,
         withOldValue: Bool = false,
@@ -439,7 +439,7 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
         key: [UInt8] = [],
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .durabilityUnspecified,
+        durability: DurabilityLevel = .ofServer,
         condition: WriteCondition? = nil,
         withOldValue: Bool = false,
         requestID: String = ""
@@ -520,7 +520,7 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .durabilityUnspecified,
+        durability: DurabilityLevel = .ofServer,
         limit: Int64? = nil,
         requestID: String = "",
         zeroAllowed: Bool = false
@@ -609,7 +609,7 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .durabilityUnspecified,
+        durability: DurabilityLevel = .ofServer,
         condition: WriteCondition? = nil,
         requestID: String = "",
         persist: Bool = false
@@ -691,7 +691,7 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         otherwise: [TransactRequest.Operation] = [],
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .durabilityUnspecified,
+        durability: DurabilityLevel = .ofServer,
         requestID: String = ""
     ) {
         self.checks = checks
@@ -901,7 +901,7 @@ package struct LockRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .durabilityUnspecified,
+        durability: DurabilityLevel = .ofServer,
         waitMilliseconds: Int = 0,
         ticket: UInt64 = 0,
         requestID: String = ""
@@ -1000,7 +1000,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
         partition: Int = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .durabilityUnspecified,
+        durability: DurabilityLevel = .ofServer,
         requestID: String = "",
         resp3: Bool = false,
         atomic: Bool = false,
@@ -1615,7 +1615,7 @@ package struct ShardCopy: GeneratedMessage, Hashable {
     package var buckets: [UInt8]
 
     package init(
-        part: ShardCopy.Part = .partUnspecified,
+        part: ShardCopy.Part = .records,
         view: UInt64 = 0,
         since: Version = .none,
         buckets: [UInt8] = []
@@ -2882,7 +2882,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
 
     package init(
         shard: Int = 0,
-        state: ShardState = .shardStateUnspecified,
+        state: ShardState = .absent,
         keys: UInt64 = 0,
         bytes: UInt64 = 0,
         tombstones: UInt64 = 0,
@@ -3327,7 +3327,7 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package var revision: UInt64
 
     package init(
-        durability: DurabilityLevel = .durabilityUnspecified,
+        durability: DurabilityLevel = .ofServer,
         maxKeyBytes: Int = 0,
         maxValueBytes: Int = 0,
         revision: UInt64 = 0
@@ -3377,7 +3377,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     package var maxValueBytes: Int
 
     package init(
-        durability: DurabilityLevel = .durabilityUnspecified,
+        durability: DurabilityLevel = .ofServer,
         maxKeyBytes: Int = 0,
         maxValueBytes: Int = 0
     ) {
@@ -3541,7 +3541,7 @@ package struct ChangePolicyRequest: GeneratedMessage, Hashable {
     package var add: [String]
 
     package init(
-        mode: PlacementMode = .placementModeUnspecified,
+        mode: PlacementMode = .sameMode,
         replicas: Int? = nil,
         minMembers: Int? = nil,
         replaceAfterMilliseconds: UInt64? = nil,
@@ -3978,7 +3978,7 @@ package struct RecoverResponse: GeneratedMessage, Hashable {
     package init(
         text: String = "",
         applies: Bool = false,
-        outcome: RecoveryOutcome = .recoveryOutcomeUnspecified
+        outcome: RecoveryOutcome = .noRecovery
     ) {
         self.text = text
         self.applies = applies

@@ -104,7 +104,7 @@ struct MethodTests {
             (.lock, "kv.Kv.Lock"), (.scan, "kv.Kv.Scan"), (.watch, "kv.Kv.Watch"),
             (.changeSettings, "kv.AdminService.ChangeSettings"), (.getTop, "kv.AdminService.GetTop"),
             (.getPolicy, "kv.AdminService.GetPolicy"), (.changePolicy, "kv.AdminService.ChangePolicy"),
-            (.getPlan, "kv.AdminService.GetPlan"),
+            (.getPlan, "kv.AdminService.GetPlan"), (.run, "kv.Kv.Run"),
             (.introduce, "kv.PeerService.Introduce"), (.heartbeat, "kv.PeerService.Heartbeat"),
             (.store, "kv.PeerService.Store"),
             (.gather, "kv.PeerService.Gather"), (.passOn, "kv.PeerService.PassOn"),

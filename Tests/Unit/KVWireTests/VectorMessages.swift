@@ -174,7 +174,7 @@ enum VectorMessages {
     static let callTypes: [String: any Message.Type] = [
         "IncrementRequest": IncrementRequest.self, "TouchRequest": TouchRequest.self,
         "TransactRequest": TransactRequest.self, "LockRequest": LockRequest.self,
-        "WriteResponse": MutationResponse.self,
+        "RunRequest": RunRequest.self, "WriteResponse": MutationResponse.self,
         "ScanRequest": ScanRequest.self, "ScanResponse": ScanResponse.self,
         "WatchRequest": WatchRequest.self, "WatchResponse": WatchResponse.self,
     ]

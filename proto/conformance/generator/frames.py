@@ -117,6 +117,9 @@ def write_frames():
     yield response("delete: there was no value", method, {})
     yield response("delete: done", method, {"was_found": True})
     yield response("delete: another version", method, {"condition_failed": True, "version": VERSION})
+    method = "kv.Kv.Run"
+    yield request("run", method, {"database": 1, "commands": b"*1\r\n$4\r\nPING\r\n".hex(), "read_only": True})
+    yield response("run", method, {"value": b"+PONG\r\n".hex()})
     method = "kv.Kv.ReplicateSet"
     yield request("replicate", method, {**apple, "view": "7", "call": CALL})
     yield response("replicate: taken", method, {"taken": True})
