@@ -7,6 +7,8 @@ package struct NodeRegistration: Sendable, Hashable {
     /// The id of its data directory, which is the number of the first process that used it. Nil = the node keeps its
     /// records in memory only.
     package var disk: UInt64?
+    /// Where Redis clients reach the node; nil if it has no Redis port.
+    package var redisAddress: NodeAddress?
     package var unknownFields = UnknownFields()
 
     /// The process has started without any records.
@@ -26,6 +28,7 @@ extension NodeRegistration: RegistryValue {
         process = try fields.take("process")
         zone = try fields.takeIfPresent("zone")
         disk = try fields.takeIfPresent("disk")
+        redisAddress = try (fields.takeIfPresent("redis") as String?).flatMap { NodeAddress(parsing: $0) }
         guard address.port <= 65_535 else { throw RegistryValueError("\"port\" is above 65535") }
     }
 
@@ -35,5 +38,6 @@ extension NodeRegistration: RegistryValue {
         fields.put("process", process)
         fields.put("zone", zone)
         fields.put("disk", disk)
+        fields.put("redis", redisAddress?.description)
     }
 }

@@ -39,7 +39,8 @@ public final class OutputBuffer {
 
     /// The bytes written so far.
     @inlinable public var count: Int { state.pointee.count }
-    @inlinable var capacity: Int { state.pointee.capacity }
+    /// The memory that it holds, in bytes.
+    @inlinable public var capacity: Int { state.pointee.capacity }
     /// Where they begin.
     @inlinable public var base: UnsafeMutableRawPointer { state.pointee.base }
     @inlinable package var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: base, count: count) }

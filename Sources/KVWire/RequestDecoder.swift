@@ -83,3 +83,13 @@ package final class RequestDecoder {
         block.pointee = .allocate(byteCount: byteCount, alignment: 16)
     }
 }
+
+extension Kv__WriteResponse {
+    /// Shows `body` an unpacked response, which is on the stack if it is small.
+    /// - Returns: false if the payload is malformed.
+    package static func withUnpacked(_ payload: UnsafeRawBufferPointer, _ body: (Self) -> Void) -> Bool {
+        Arena.withAllocator(payloadBytes: payload.count) { allocator in
+            kv__write_response__unpack(allocator, payload.count, payload.start).map { body($0.pointee) } != nil
+        }
+    }
+}
