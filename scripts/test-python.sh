@@ -19,7 +19,7 @@ cd clients/python
 generator=../../proto/conformance/generator
 "$environment/bin/ruff" check --config pyproject.toml --quiet . "$generator"
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check . "$generator"
-examples=(../../Tests/Process/GRPC ../../Tests/Process/Recovery ../../Tools/Drill ../../examples)
+examples=(../../Tests/Process/{GRPC,Recovery,Redis} ../../Tools/Drill ../../examples)
 "$environment/bin/ruff" check --config pyproject.toml --quiet "${examples[@]}"
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${examples[@]}"
 measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harness)

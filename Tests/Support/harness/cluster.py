@@ -49,6 +49,10 @@ class Node:
         return f"{self.host}:{self.port}"
 
     @property
+    def redis_port(self) -> int:
+        return int(str(self.options["redis_listen"]).rpartition(":")[2])
+
+    @property
     def data(self) -> Path:
         return self.folder / "data"
 
@@ -88,6 +92,7 @@ class Cluster(Resources):
         secure: bool = True,
         admin: bool = True,
         grpc: bool = False,
+        redis: bool = False,
         options: Mapping[str, object] | None = None,
         network: Network | None = None,
         program: Path | None = None,
@@ -101,7 +106,7 @@ class Cluster(Resources):
         policy: more options of `shardkv init`.
         etcd_members: with 0 the registry is a directory.
         secure: TLS and tokens.
-        admin, grpc: each node listens on such a port.
+        admin, grpc, redis: each node listens on such a port.
         options: more options of all servers, such as {"max_memory": "1GiB"}.
         network: each node, and each member of etcd, gets a host of this network.
         program: instead of SHARDKV_BINARY.
@@ -113,7 +118,8 @@ class Cluster(Resources):
         self.program = program or server_program()
         self.nodes: dict[str, Node] = {}
         self._network, self._cores, self._hash_tags = network, cores, hash_tags
-        self._disks, self._ports = disks, [name for name, is_on in (("admin", admin), ("grpc", grpc)) if is_on]
+        self._disks = disks
+        self._ports = [name for name, is_on in (("admin", admin), ("grpc", grpc), ("redis", redis)) if is_on]
         self._options = dict(options or {})
         self._expected: set[str] = set()
         """The nodes that were started, and not killed or stopped since."""

@@ -1,0 +1,26 @@
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+
+import pytest
+import redis
+from harness import Cluster
+from servers import connect
+
+
+@pytest.fixture(scope="session")
+def cluster() -> Iterator[Cluster]:
+    """The reference cluster, shared by all tests that stop no node. Databases 8 to 15 are for tests that shard them."""
+    policy = {"shards": shards} if (shards := os.environ.get("SHARDKV_TEST_SHARDS")) else None
+    with Cluster(redis=True, policy=policy) as started:
+        yield started
+
+
+@pytest.fixture
+def client(cluster: Cluster) -> Iterator[redis.Redis]:
+    """The operator's client of database 0 at n1. The database is empty."""
+    with connect(cluster) as connected:
+        connected.flushdb()
+        yield connected
+    cluster.check_running()
