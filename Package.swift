@@ -56,7 +56,7 @@ let package = Package(
         .module("KVRegistry", ["KVCore", "CLinux", .nioCore, .nioPosix, .nioHTTP1]),
 
         // Layer 3
-        .module("KVRedis", ["KVCore", "KVWire"]),
+        .module("KVRedis", ["COpenSSL", "KVCore", "KVWire"]),
         .module("KVMembership", ["KVCore", "KVWire", "KVSharding", "KVRegistry"]),
         .module(
             "KVNode",

@@ -1,6 +1,7 @@
 #include <openssl/err.h>
 #include <openssl/hmac.h>
 #include <openssl/rand.h>
+#include <openssl/sha.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 
@@ -62,3 +63,16 @@ static inline void openssl_forbid_finite_fields(SSL_CTX *context) {
     SSL_CTX_set0_security_ex_data(context, (void *)SSL_CTX_get_security_callback(context));
     SSL_CTX_set_security_callback(context, openssl_check_group);
 }
+
+// SHA-1 names Lua scripts. Unlike their successors, these functions load no provider and read no configuration file, so
+// they also work under the seccomp filter of a script worker.
+
+#pragma clang diagnostic push
+#pragma clang diagnostic ignored "-Wdeprecated-declarations"
+static inline void openssl_sha1(const void *bytes, long count, unsigned char *digest) {
+    SHA_CTX context;
+    SHA1_Init(&context);
+    SHA1_Update(&context, bytes, count);
+    SHA1_Final(digest, &context);
+}
+#pragma clang diagnostic pop

@@ -1,0 +1,86 @@
+/// The commands that the port's session executes, because they concern the connection, the cluster or all keys.
+package enum SessionCommand: Sendable {
+    case auth, hello, quit, reset, select, client, command, info, role, config, wait, readonly, readwrite
+    case sentinel, cluster
+    case scan, keys, dbsize, flushdb, flushall
+    case multi, exec, discard, unwatch, subscribe, unsubscribe
+    /// The session sends these on to the interpreter, but has work of its own before or after.
+    case ping, watch, blpop, script, evalsha
+}
+
+/// A row of the `CommandTable`.
+package struct CommandInfo: Sendable {
+    package enum Group: String, Sendable, CaseIterable {
+        case connection, discovery, keys, scans, strings, hashes, sets, lists
+        case sortedSets = "sorted sets"
+        case transactions, scripts, messages
+    }
+
+    /// Where the keys are among a command's arguments.
+    package enum Keys: Sendable {
+        case none
+        /// From the first argument up to `last`, which counts from the end if it is negative.
+        case through(last: Int, step: Int = 1)
+        /// The second argument is the number of keys that follow it, as in EVAL.
+        case counted
+    }
+
+    struct Flags: OptionSet {
+        let rawValue: UInt8
+
+        static var write: Flags { Flags(rawValue: 1) }
+        static var noMulti: Flags { Flags(rawValue: 2) }
+        static var noScript: Flags { Flags(rawValue: 4) }
+    }
+
+    typealias Body = @Sendable (borrowing Call) throws(CommandError) -> Void
+
+    struct Row {
+        let name: StaticString
+        let arity: Int
+        let keys: Keys
+        let flags: Flags
+        let session: SessionCommand?
+        let body: Body?
+        var group = Group.connection
+    }
+
+    /// Rows are immutable and never freed, so threads share them without counting references.
+    nonisolated(unsafe) let row: UnsafePointer<Row>
+
+    /// In lowercase.
+    package var name: String { row.pointee.name.description }
+    package var group: Group { row.pointee.group }
+    /// The number of arguments, including the name. A negative number is a minimum.
+    package var arity: Int { row.pointee.arity }
+    package var keys: Keys { row.pointee.keys }
+    /// It may change records, so its Run must not be read-only.
+    package var writes: Bool { row.pointee.flags.contains(.write) }
+    package var isAllowedInMulti: Bool { !row.pointee.flags.contains(.noMulti) }
+    package var isAllowedInScripts: Bool { isInterpreted && !row.pointee.flags.contains(.noScript) }
+    /// Nil if the session only passes the command on to the interpreter.
+    package var session: SessionCommand? { row.pointee.session }
+    /// It can be part of a Run.
+    package var isInterpreted: Bool { row.pointee.body != nil }
+
+    package func accepts(argumentCount count: Int) -> Bool { arity < 0 ? count >= -arity : count == arity }
+    package var arityError: String { "ERR wrong number of arguments for '\(name)' command" }
+
+    /// The indices of the keys. They are in bounds even if the arguments are wrong.
+    package func keyIndices(in arguments: Arguments) -> StrideTo<Int> {
+        let count = arguments.count
+        switch keys {
+        case .through(let last, let step):
+            return stride(from: 1, to: min(last < 0 ? count + last + 1 : last + 1, count), by: step)
+        case .counted where count > 3:
+            guard let number = arguments[2].integer, (0...count - 3).contains(number) else { fallthrough }
+            return stride(from: 3, to: 3 + number, by: 1)
+        default:
+            return stride(from: 0, to: 0, by: 1)
+        }
+    }
+
+    package func forEachKey(in arguments: Arguments, _ body: (Bytes) -> Void) {
+        for index in keyIndices(in: arguments) { body(arguments[index]) }
+    }
+}

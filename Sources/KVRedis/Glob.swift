@@ -1,0 +1,80 @@
+/// A pattern of KEYS and SCAN: `*`, `?`, `[a-c]`, `[^a]` and `\*`.
+///
+/// It is a nondeterministic automaton whose states are bits (the shift-and algorithm). It never backtracks, so no
+/// pattern can make a match slow.
+package struct Glob: Sendable {
+    /// The reply to a pattern that `init` refuses.
+    package static let tooLong = "ERR the pattern is longer than \(maxBytes) bytes"
+    private static let maxBytes = 1024
+
+    /// What every matching text begins with.
+    package private(set) var literalPrefix: [UInt8] = []
+    /// State N means that N elements of the pattern have matched, not counting stars.
+    private var finalState = 0
+    /// The states before a star, which any byte keeps.
+    private var loops: [UInt64]
+    /// For each of the 256 bytes, the states that it advances.
+    private var steps: [UInt64]
+
+    /// Returns nil if the pattern is too long.
+    package init?(_ pattern: Bytes) {
+        guard pattern.count <= Self.maxBytes else { return nil }
+        loops = Array(repeating: 0, count: pattern.count / 64 + 1)
+        steps = Array(repeating: 0, count: 256 * loops.count)
+        var rest = pattern[...]
+        var isInPrefix = true
+        while let byte = rest.popFirst() {
+            isInPrefix = isInPrefix && !"*?[".utf8.contains(byte)
+            switch Unicode.Scalar(byte) {
+            case "*": loops[finalState / 64] |= 1 << (finalState % 64)
+            case "?": addState(accepting: 0...255)
+            case "[": addState(accepting: Self.readClass(&rest))
+            default:
+                let literal = byte == UInt8(ascii: "\\") ? rest.popFirst() ?? byte : byte
+                addState(accepting: literal...literal)
+                if isInPrefix { literalPrefix.append(literal) }
+            }
+        }
+    }
+
+    package func matches(_ text: Bytes) -> Bool {
+        withUnsafeTemporaryAllocation(of: UInt64.self, capacity: loops.count) { states in
+            states.initialize(repeating: 0)
+            states[0] = 1
+            for byte in text {
+                var (carry, alive): (UInt64, UInt64) = (0, 0)
+                for word in states.indices {
+                    let advancing = states[word] & steps[Int(byte) * loops.count + word]
+                    states[word] = advancing << 1 | carry | states[word] & loops[word]
+                    carry = advancing >> 63
+                    alive |= states[word]
+                }
+                if alive == 0 { return false }
+            }
+            return states[finalState / 64] >> (finalState % 64) & 1 == 1
+        }
+    }
+
+    private mutating func addState(accepting bytes: some Sequence<UInt8>) {
+        for byte in bytes { steps[Int(byte) * loops.count + finalState / 64] |= 1 << (finalState % 64) }
+        finalState += 1
+    }
+
+    /// Reads what follows a `[`, and returns the bytes that it accepts. As in Redis, the pattern's end closes it too.
+    private static func readClass(_ rest: inout Slice<Bytes>) -> [UInt8] {
+        let isNegated = rest.first == UInt8(ascii: "^")
+        if isNegated { rest.removeFirst() }
+        var isListed = [Bool](repeating: false, count: 256)
+        while var first = rest.popFirst(), first != UInt8(ascii: "]") {
+            var last = first
+            if first == UInt8(ascii: "\\"), let escaped = rest.popFirst() {
+                (first, last) = (escaped, escaped)
+            } else if rest.count >= 2, rest.first == UInt8(ascii: "-") {
+                rest.removeFirst()
+                last = rest.removeFirst()
+            }
+            for byte in min(first, last)...max(first, last) { isListed[Int(byte)] = true }
+        }
+        return (0...255).filter { isListed[Int($0)] != isNegated }
+    }
+}

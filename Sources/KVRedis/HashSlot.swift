@@ -1,0 +1,21 @@
+internal import KVWire
+
+/// The hash slots of Redis Cluster, by which the keys of a sharded database spread.
+package enum HashSlot {
+    /// The CRC16 of the key, or of its hash tag if it has one, modulo 16,384.
+    package static func of(key: Bytes) -> Int {
+        var hashed = key
+        if let open = key.firstIndex(of: UInt8(ascii: "{")),
+            let close = key[open...].firstIndex(of: UInt8(ascii: "}")), close > open + 1
+        {
+            hashed = key.part(open + 1..<close)
+        }
+        var crc: UInt16 = 0
+        for byte in hashed {
+            var mixed = (crc >> 8) ^ UInt16(byte)
+            mixed ^= mixed >> 4
+            crc = (crc << 8) ^ (mixed << 12) ^ (mixed << 5) ^ mixed
+        }
+        return Int(crc) % RedisPartition.slotCount
+    }
+}

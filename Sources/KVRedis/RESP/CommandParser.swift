@@ -1,0 +1,112 @@
+/// A view of one command: its name, then its arguments. Indices begin at 0. It owns nothing.
+package struct Arguments: RandomAccessCollection {
+    private let items: UnsafeBufferPointer<Bytes>
+
+    package init(_ items: UnsafeBufferPointer<Bytes>) { self.items = items }
+
+    package var startIndex: Int { 0 }
+    package var endIndex: Int { items.count }
+
+    package subscript(index: Int) -> Bytes {
+        precondition(index >= 0 && index < items.count)
+        return items[index]
+    }
+
+    /// Some of the arguments, indexed from 0 again.
+    package func rebased(_ range: Range<Int>) -> Arguments {
+        precondition(range.lowerBound >= 0 && range.upperBound <= items.count)
+        return Arguments(UnsafeBufferPointer(rebasing: items[range]))
+    }
+}
+
+/// Parses commands, which are RESP arrays of bulk strings, without copying them. One parser can serve all connections
+/// of a thread.
+package final class CommandParser {
+    package enum Result {
+        /// The arguments point into the input and into the parser, and are valid until its next call. They are empty
+        /// for `*0` and `*-1`, which Redis ignores. `length` is the size of the command in bytes.
+        case complete(Arguments, length: Int)
+        /// The command has at least `needed` bytes in all.
+        case incomplete(needed: Int)
+        /// With the text that follows "Protocol error: " in Redis.
+        case malformed(String)
+    }
+
+    /// How much of an incomplete command has been checked, so that a command that arrives in pieces takes linear time.
+    package struct Progress {
+        fileprivate var offset = 0
+        fileprivate var missingArguments = 0
+
+        package init() {}
+    }
+
+    private static var maxArguments: Int { 1 << 20 }
+    private static var maxArgumentBytes: Int { 512 << 20 }
+    private static var usualCapacity: Int { 1024 }
+
+    @exclusivity(unchecked) private var items = UnsafeMutableBufferPointer<Bytes>.allocate(capacity: usualCapacity)
+
+    package init() {}
+    deinit { items.deallocate() }
+
+    /// Parses the command at the start of `input`.
+    package func parse(_ input: Bytes) -> Result {
+        var progress = Progress()
+        return parse(input, resuming: &progress)
+    }
+
+    /// Parses the command at the start of `input`, which extends the input of the last call with this `progress` if
+    /// that was incomplete.
+    package func parse(_ input: Bytes, resuming progress: inout Progress) -> Result {
+        let isResumed = progress.offset > 0
+        var (offset, count) = (progress.offset, progress.missingArguments)
+        progress = Progress()
+        if !isResumed {
+            if let problem = Self.readHeader("*", from: input, at: &offset, into: &count) { return problem }
+            guard count <= Self.maxArguments else { return .malformed("invalid multibulk length") }
+            count = max(count, 0)
+        }
+        for index in 0..<count {
+            var (start, length) = (offset, 0)
+            var problem = Self.readHeader("$", from: input, at: &start, into: &length)
+            guard (0...Self.maxArgumentBytes).contains(length) else { return .malformed("invalid bulk length") }
+            let end = start + length
+            if problem == nil, end + 2 > input.count { problem = .incomplete(needed: end + 2) }
+            if let problem {
+                (progress.offset, progress.missingArguments) = (offset, count - index)
+                return problem
+            }
+            guard input.hasLineEnd(at: end) else { return .malformed("expected CRLF after a bulk string") }
+            if index < items.count { items[index] = input.part(start..<end) }
+            offset = end + 2
+        }
+        if isResumed { return parse(input) }
+        // Only arguments that have arrived get memory, and the next ordinary command gives it back.
+        let capacity = max(count, Self.usualCapacity)
+        if capacity != items.count {
+            items.deallocate()
+            items = .allocate(capacity: capacity)
+            return parse(input)
+        }
+        return .complete(Arguments(UnsafeBufferPointer(rebasing: items[..<count])), length: offset)
+    }
+
+    /// Reads a line such as `$5`. Returns nil if it succeeds.
+    @inline(__always)
+    private static func readHeader(
+        _ marker: Unicode.Scalar, from input: Bytes, at offset: inout Int, into number: inout Int
+    ) -> Result? {
+        guard offset < input.count else { return .incomplete(needed: offset + 1) }
+        guard input[offset] == UInt8(ascii: marker) else {
+            return .malformed("expected '\(marker)', got '\(Unicode.Scalar(input[offset]))'")
+        }
+        var end = offset + 1
+        while end < input.count, end - offset < 22, input[end] != UInt8(ascii: "\r") { end += 1 }
+        guard end + 2 <= input.count else { return .incomplete(needed: end + 2) }
+        guard input.hasLineEnd(at: end), let value = input.part(offset + 1..<end).integer else {
+            return .malformed(marker == "*" ? "invalid multibulk length" : "invalid bulk length")
+        }
+        (offset, number) = (end + 2, value)
+        return nil
+    }
+}

@@ -1,0 +1,37 @@
+/// One call of EVAL or EVALSHA.
+package struct ScriptCall {
+    /// The SHA-1 of the source, as 40 lowercase hexadecimal digits.
+    package var sha: Bytes
+    package var source: Bytes
+    package var keys: Arguments
+    package var arguments: Arguments
+    /// The command is EVAL_RO or EVALSHA_RO.
+    package var isReadOnly: Bool
+    package var maxCollectionBytes: Int
+
+    package init(
+        sha: Bytes, source: Bytes, keys: Arguments, arguments: Arguments, isReadOnly: Bool, maxCollectionBytes: Int
+    ) {
+        self.sha = sha
+        self.source = source
+        self.keys = keys
+        self.arguments = arguments
+        self.isReadOnly = isReadOnly
+        self.maxCollectionBytes = maxCollectionBytes
+    }
+}
+
+/// Runs the Lua scripts of one event loop.
+package protocol ScriptRunner: AnyObject {
+    /// Whether a script may start now.
+    var isReady: Bool { get }
+
+    /// The event loop calls this at the start of each pass.
+    func beginPass()
+    /// The interpreter calls this before the first script of each Run, whose scripts share one time limit.
+    func beginRun()
+    /// Writes exactly one reply. A script that fails or is killed changes nothing in the keyspace.
+    func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter)
+    /// The text of the error reply, with its code, if the source does not compile.
+    func compileError(of source: Bytes) -> String?
+}
