@@ -117,7 +117,10 @@ struct SimulateCommand: AsyncParsableCommand {
                 var scenario = Scenario(seed: seed &+ UInt64(index))
                 scenario.ablations = rules
                 if let plannedNodes { scenario.addPlanner(nodeCount: plannedNodes) }
-                if disks { scenario.addDisks(power: 300...1500, trouble: index % 2 == 0 ? 300...2000 : nil) }
+                // A scenario with one sick node checks that the healthy nodes stay, so it must not cut their power.
+                if disks, scenario.sickness == nil {
+                    scenario.addDisks(power: 300...1500, trouble: index % 2 == 0 ? 300...2000 : nil)
+                }
                 let history = SimulatedHistory(scenario, isLogging: verbose)
                 group.addTask { await Self.run(history) }
             }

@@ -32,37 +32,42 @@ struct CleanStop: Sendable {
     let intactSince: UInt64
     /// `CopyMark.callCeiling` of each shard, in order.
     var callCeilings: [UInt64?] = []
-    /// S13, with the times by the wall clock.
-    var sets: [KeptSet] = []
 
-    var bytes: [UInt8] {
-        let numbers = [intactSince, UInt64(callCeilings.count)] + callCeilings.map { $0 ?? .max }
-        return sets.reduce(into: NodeNote.bytes(numbers)) { bytes, set in
-            let request = set.request.encoded()
-            bytes += NodeNote.bytes([set.takenAt.milliseconds, UInt64(request.count)]) + request
-        }
-    }
+    var bytes: [UInt8] { NodeNote.bytes([intactSince] + callCeilings.map { $0 ?? .max }) }
 }
 
 extension CleanStop {
-    /// Nil = there is no such note.
+    /// Returns nil if there is no such note.
     init?(_ note: [UInt8]?) {
-        var rest = (note ?? [])[...]
-        func take(numbers count: Int) -> [UInt64] {
-            defer { rest = rest.dropFirst(8 * count) }
-            return NodeNote.numbers(Array(rest.prefix(8 * count)))
+        let numbers = NodeNote.numbers(note ?? [])
+        guard let first = numbers.first else { return nil }
+        self.init(intactSince: first, callCeilings: numbers.dropFirst().map { $0 == .max ? nil : $0 })
+    }
+}
+
+/// A replicated Set that a process held as a witness when it shut down (S13). It stays valid for as long as the shard's
+/// copy on the disk stays at its position, even if later processes crash.
+struct SavedSet {
+    /// With its time by the wall clock.
+    let set: KeptSet
+    /// The position of the shard's copy at the shutdown.
+    let position: Version
+
+    var bytes: [UInt8] {
+        let request = self.set.request.encoded()
+        return NodeNote.bytes([position.rawValue, self.set.takenAt.milliseconds, UInt64(request.count)]) + request
+    }
+
+    static func all(in note: [UInt8]?) -> [SavedSet] {
+        var (sets, rest) = ([SavedSet](), (note ?? [])[...])
+        while case let header = NodeNote.numbers(Array(rest.prefix(24))), header.count == 3 {
+            let encoded = rest.dropFirst(24).prefix(Int(clamping: header[2]))
+            guard let request = encoded.withUnsafeBytes({ try? SetRequest(decoding: $0) }) else { break }
+            let set = KeptSet(request: request, takenAt: MonotonicTime(milliseconds: header[1]))
+            sets.append(SavedSet(set: set, position: Version(rawValue: header[0])))
+            rest = rest[encoded.endIndex...]
         }
-        let head = take(numbers: 2)
-        guard head.count == 2, head[1] <= rest.count / 8 else { return nil }
-        self.init(intactSince: head[0], callCeilings: take(numbers: Int(head[1])).map { $0 == .max ? nil : $0 })
-        while !rest.isEmpty {
-            let header = take(numbers: 2)
-            guard header.count == 2, header[1] <= rest.count,
-                let request = rest.prefix(Int(header[1])).withUnsafeBytes({ try? SetRequest(decoding: $0) })
-            else { return nil }
-            sets.append(KeptSet(request: request, takenAt: MonotonicTime(milliseconds: header[0])))
-            rest = rest.dropFirst(Int(header[1]))
-        }
+        return sets
     }
 }
 
@@ -83,15 +88,18 @@ extension Node {
     package func noteCleanStop() {
         guard let log else { return }
         let stop = replication.withLock { coordinator in
-            let sets = (1...shardCount).flatMap { shard in kept[shard]?.mark.sets ?? withStream(shard) { $0.keptSets } }
-            let ceilings = (1...shardCount).map { kept[$0]?.mark.callCeiling ?? withStream($0) { $0.callCeiling } }
-            return coordinator.intactSince.map { since in
-                CleanStop(
-                    intactSince: since,
-                    callCeilings: ceilings,
-                    sets: sets.map { $0.taken(at: log.byWallClock($0.takenAt)) }
-                )
+            let sets = (1...shardCount).flatMap { shard in
+                let copy = kept[shard]
+                let (sets, position) =
+                    copy.map { ($0.mark.sets, $0.position) } ?? withStream(shard) { ($0.keptSets, $0.loggedPosition) }
+                return sets.map { set in
+                    let set = copy?.isByWallClock == true ? set : set.taken(at: log.byWallClock(set.takenAt))
+                    return SavedSet(set: set, position: position.version)
+                }
             }
+            log.records.setNote(NodeNote.savedSets, to: sets.flatMap(\.bytes))
+            let ceilings = (1...shardCount).map { kept[$0]?.mark.callCeiling ?? withStream($0) { $0.callCeiling } }
+            return coordinator.intactSince.map { CleanStop(intactSince: $0, callCeilings: ceilings) }
         }
         if let stop { log.records.setNote(NodeNote.cleanStop, to: stop.bytes) }
     }

@@ -109,8 +109,9 @@ package struct FoundRecords: Sendable {
             )
         }
         let stop = report.hasEverything ? CleanStop(recovery.notes[NodeNote.cleanStop]) : nil
-        for set in stop?.sets ?? [] {
-            copies[set.request.key.withUnsafeBytes(routing.shard(of:))]?.mark.sets.append(set)
+        for saved in SavedSet.all(in: recovery.notes[NodeNote.savedSets]) {
+            let shard = saved.set.request.key.withUnsafeBytes(routing.shard(of:))
+            if copies[shard]?.position.version == saved.position { copies[shard]?.mark.sets.append(saved.set) }
         }
         for (shard, ceiling) in zip(1..., stop?.callCeilings ?? []) { copies[shard]?.mark.callCeiling = ceiling }
         self.copies = copies

@@ -209,6 +209,21 @@ import Testing
         #expect(cluster.view(of: 1)?.loss == nil, story.log)
     }
 
+    @Test func witnessedSetsOutliveACrashOfTheNextProcess() throws {
+        let story = try story(isDurable: false)
+        let cluster = story.cluster
+        cluster.hungDisks = ["n1"]
+        story.hold(.store, .passOn)
+        #expect(story.replicate(story.request("key", "value"), to: all), story.log)
+        cluster.exit("n3")
+        crashAll(thenStart: ["n3"], story)
+        cluster.run(milliseconds: 100)
+        crashAll(thenStart: all, story)
+        cluster.release()
+        story.restart([])
+        #expect(cluster.get("key", on: "n1") == "value", story.log)
+    }
+
     // MARK: The registry
 
     @Test func aViewThatCannotBeReadIsReportedAndNotReplaced() throws {
