@@ -62,7 +62,7 @@ let package = Package(
             "KVNode",
             [
                 "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog", "KVMembership",
-                "CKeyValueProto", "CLinux", "CProtobufC",
+                "KVRedis", "CKeyValueProto", "CLinux", "CProtobufC",
             ]
         ),
         .module("KVClient", ["KVCore", "KVWire", "KVSharding"]),
@@ -100,7 +100,7 @@ let package = Package(
             "ShardKVCommand",
             [
                 "CEdit", "CLinux", "COpenSSL", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity",
-                "KVRegistry",
+                "KVRegistry", "KVRedis",
                 "KVDiskLog", "KVNode", "KVEventLoop", "KVClient", "KVConnections", "ShardKV", "ShardKVServer",
                 "CSubreaper", .argumentParser, .histogram, .logging, .nioCore, .nioPosix,
             ]

@@ -25,6 +25,8 @@ package final class MemoryBudget: Sendable {
     let waiters = Atomic(0)
     let journals = Atomic(0)
     let forwarded = Atomic(0)
+    /// The child processes that run Lua scripts.
+    let scripts = Atomic(0)
     /// These two are copies of their owners' counts, as of the last tick.
     let connections = Atomic(0)
     let log = Atomic(0)
@@ -63,7 +65,7 @@ package final class MemoryBudget: Sendable {
         let replication = streams.load(ordering: .relaxed) + snapshots.load(ordering: .relaxed)
         let clients = min(working / 4, connections.load(ordering: .relaxed)) + forwarded.load(ordering: .relaxed)
         return working - replication - clients - calls.load(ordering: .relaxed) - waiterBytes
-            - log.load(ordering: .relaxed)
+            - log.load(ordering: .relaxed) - scripts.load(ordering: .relaxed)
     }
 
     private var waiterBytes: Int { waiters.load(ordering: .relaxed) + journals.load(ordering: .relaxed) }
@@ -118,7 +120,7 @@ package final class MemoryBudget: Sendable {
             ("replication", streams.load(ordering: .relaxed) + snapshots.load(ordering: .relaxed)),
             ("calls", calls.load(ordering: .relaxed)), ("waiters", waiterBytes),
             ("connections", connections.load(ordering: .relaxed) + forwarded.load(ordering: .relaxed)),
-            ("log", log.load(ordering: .relaxed)),
+            ("log", log.load(ordering: .relaxed)), ("scripts", scripts.load(ordering: .relaxed)),
         ].map { MemoryPart(name: $0, bytes: $1) }
     }
 

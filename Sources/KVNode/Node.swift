@@ -19,6 +19,7 @@ package final class Node: Sendable {
     package let settings: NodeSettings
     package let pool: MemoryPool
     package let budget: MemoryBudget
+    package let redis: RedisSupport
     /// The number of buckets in each store's digests.
     let bucketCount: Int
     let times: ReplicationTimes
@@ -88,6 +89,7 @@ package final class Node: Sendable {
         self.settings = NodeSettings(settings)
         self.pool = pool
         budget = MemoryBudget(pool: pool)
+        redis = RedisSupport(budget: budget)
         self.bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
         self.times = times
         self.ablations = ablations

@@ -1,3 +1,4 @@
+import KVRedis
 import KVSecurity
 import KVWire
 import Synchronization
@@ -17,6 +18,7 @@ final class AccessControl: Authenticator {
         @exclusivity(unchecked) var caller = Caller()
         @exclusivity(unchecked) var name = ClientName()
         @exclusivity(unchecked) var counter: RequestMeter.TokenCounter?
+        @exclusivity(unchecked) var runACL: [UInt8]?
     }
 
     /// Nil = clients need no token.
@@ -55,6 +57,7 @@ final class AccessControl: Authenticator {
         change(&entry.caller)
         entry.caller.lookUp(in: list)
         entry.name = ClientName(token: entry.caller.name, host: entry.caller.host)
+        entry.runACL = entry.caller.isMember ? nil : entry.caller.grant.flatMap(RunACL.encodedField)
         entry.counter = entry.caller.grant.map { meter.counter(ofToken: $0.name) }
     }
 
@@ -108,8 +111,14 @@ final class AccessControl: Authenticator {
 
     /// Whether a caller with the verdict `limited` may use a key, and so all keys that begin with it.
     func allows(_ key: UnsafeRawBufferPointer, to permission: Permissions, on connection: UInt64) -> Bool {
-        prefixes(of: entry(connection), for: permission)?.contains { key.begins(with: $0.bytes) } ?? false
+        guard let prefixes = prefixes(of: entry(connection), for: permission) else { return false }
+        if prefixes.contains(where: { key.begins(with: $0.bytes) }) { return true }
+        guard let redisKey = RecordSpace.aclKey(ofRecord: key) else { return false }
+        return prefixes.contains { redisKey.starts(with: $0.bytes) }
     }
+
+    /// The encoded field that limits this caller's Runs, or nil if the caller may read and write every key.
+    func runACL(of connection: UInt64) -> [UInt8]? { entry(connection).runACL }
 
     /// The whole check of a request off the hot path. An administrative call goes to the audit log.
     func admit(_ request: RequestFrame) throws(RPCError) {
@@ -165,7 +174,7 @@ final class AccessControl: Authenticator {
 
     func audited(_ error: RPCError, on connection: UInt64) -> RPCError {
         let caller = caller(connection)
-        let kind: AuditLog.Kind = caller.grant == nil ? .unauthenticated : .denied
+        let kind: AuditLog.Kind = caller.grant == nil && error.code != .permissionDenied ? .unauthenticated : .denied
         rules?.audit.note(.init(kind, name: caller.name, host: caller.host, error.message))
         return error
     }

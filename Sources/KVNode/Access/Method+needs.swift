@@ -17,6 +17,8 @@ extension Method {
         switch self {
         case .authenticate, .introduce: .nothing
         case .getStatus, .getShardMap, .getView: .anyPermission
+        // Each command of a Run is then checked against the caller's ACL: see `RunACL`.
+        case .run: .permission(.read)
         case .get, .getShardContents, .scan, .watch: .permission(.read)
         case .set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock: .permission(.write)
         case .heartbeat, .store, .gather, .passOn, .getPositions, .getCommits: .membership
@@ -32,7 +34,7 @@ extension Method {
     /// Its request names all the keys that it reads or writes, so a token that is limited to prefixes may call it.
     var namesItsKeys: Bool {
         switch self {
-        case .get, .set, .delete, .replicateSet, .increment, .touch, .transact, .lock, .scan, .watch: true
+        case .get, .set, .delete, .replicateSet, .increment, .touch, .transact, .lock, .scan, .watch, .run: true
         default: false
         }
     }

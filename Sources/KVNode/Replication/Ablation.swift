@@ -119,6 +119,8 @@ package enum Ablation: String, Sendable, CaseIterable {
     case replayOrder = "replay-order"
     /// S13: a replica that is dropped forgets what it has witnessed.
     case keptWitness = "kept-witness"
+    /// S14: a read of several keys that meets an uncommitted record only waits for that record.
+    case orderedRead = "ordered-read"
     /// W2: a watcher gets changes before they are committed.
     case holdWatch = "hold-watch"
     /// W3: a watch goes on though tombstones after its cursor are gone.

@@ -15,6 +15,8 @@ struct Target {
 enum Command {
     case get(UnsafeMutablePointer<Kv__GetRequest>, Target)
     case write(Mutation, Target)
+    /// Redis commands, which are decoded when their turn comes.
+    case run
     case store(UnsafeMutablePointer<Kv__StoreRequest>)
     /// Not of the hot path: decoded when its turn comes.
     case cold
@@ -30,7 +32,7 @@ enum Command {
         case .get(let get, _): get.pointee.key.view
         case .write(let mutation, _): mutation.key
         case .elsewhere(let key, _): key
-        case .store, .cold, .refused, .denied: UnsafeRawBufferPointer(start: nil, count: 0)
+        case .run, .store, .cold, .refused, .denied: UnsafeRawBufferPointer(start: nil, count: 0)
         }
     }
 
@@ -38,7 +40,7 @@ enum Command {
     var target: Target? {
         switch self {
         case .get(_, let target), .write(_, let target): target
-        case .store, .cold, .refused, .elsewhere, .denied: nil
+        case .run, .store, .cold, .refused, .elsewhere, .denied: nil
         }
     }
 }

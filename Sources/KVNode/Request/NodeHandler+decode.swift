@@ -50,6 +50,7 @@ extension NodeHandler {
             mutation = decoder.transact(request.payload).map { .transact($0) }
             if mutation == nil, decoder.isFull { return .refused(.invalid(.longTransaction)) }
         case .store: return decoder.store(request.payload).map { .store($0) } ?? .refused(.malformed)
+        case .run: return .run
         default: return .cold
         }
         guard let mutation else { return .refused(.malformed) }

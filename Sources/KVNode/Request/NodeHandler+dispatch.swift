@@ -25,6 +25,7 @@ extension NodeHandler {
             refusal = replicate(set, at: target, exchange)
         case .write(.lock(let lock, _), let target): refusal = self.lock(lock, at: target, exchange)
         case .write(let mutation, let target): refusal = write(mutation, at: target.place, of: target.shard, exchange)
+        case .run: refusal = run(exchange)
         case .store(let store): refusal = receive(store, exchange)
         case .refused(let found): refusal = found
         case .elsewhere(_, let shard): refusal = .notHosted(shard: shard)
@@ -56,7 +57,10 @@ extension NodeHandler {
     @inline(never)
     func refuse(_ refusal: Refusal, _ exchange: Exchange) {
         var refusal = refusal
-        if case .notHosted(let shard) = refusal, exchange.request.pointee.isRouted {
+        // A Run is forwarded only together with its caller's ACL, which this request lacks.
+        if case .notHosted(let shard) = refusal, exchange.request.pointee.isRouted,
+            exchange.request.pointee.method != .run
+        {
             guard let other = forward(exchange.request.pointee, of: shard, now: exchange.now) else { return }
             refusal = other
         }

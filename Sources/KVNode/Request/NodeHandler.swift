@@ -23,6 +23,7 @@ package final class NodeHandler: RequestHandler {
     let decoder = RequestDecoder()
     let commands = UnsafeMutablePointer<Command>.allocate(capacity: ServerConnection.batchLimit)
     let coldMethods = ColdMethod.table()
+    let runs: RunExecutor
     let frames = ResponseFrames()
     let meter: RequestMeter
     let access: AccessControl
@@ -71,7 +72,8 @@ package final class NodeHandler: RequestHandler {
         let trustsStrangers = node.ablations.contains(.membership)
         access = AccessControl(rules: rules, node: node.name, meter: meter, trustsStrangers: trustsStrangers)
         needsTokens = rules != nil
-        observer = LoadObserver(node, access: access, seed: node.process &+ UInt64(index))
+        runs = RunExecutor(node.redis, table)
+        observer = LoadObserver(node, access: access, runs: runs, seed: node.process &+ UInt64(index))
         readSection = node.reclamation.makeReadSection()
         held.initialize(
             to: HeldAnswers(
@@ -102,6 +104,7 @@ package final class NodeHandler: RequestHandler {
 
     package func beginPass() {
         frames.load = 0
+        runs.beginPass()
         // The callers of waiting requests ask again, and meet the new access list.
         if needsTokens, access.followRules() { room?.endWaits(isDraining: false) }
     }

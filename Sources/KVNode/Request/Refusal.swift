@@ -20,6 +20,9 @@ enum Refusal: Error {
         case incrementWithoutAmount = "the amount is 0 or missing: set it, or set zero_allowed"
         case emptyTransaction = "the transaction has no check and no operation"
         case longTransaction = "too many checks or operations (limit 128 for each list): split the transaction"
+        case unknownPartition = "the database must be 0 to 15, and the partition at most 16,385"
+        case malformedCommands = "the commands must be RESP arrays of bulk strings"
+        case withoutHashTags = "Redis commands need a cluster with hashTags, or with one shard"
         case emptyOperation = "an operation of the transaction has no request"
         case operationWithCall = "an operation has an id or a durability: give them to the transaction"
     }
@@ -34,6 +37,13 @@ enum Refusal: Error {
     case severalShards
     case longResult(bytes: Int)
     case longEntry(bytes: Int)
+    /// Redis commands that must be atomic have used more keys or bytes than one pass of the event loop should.
+    case longRun
+    /// The replies of a Run do not fit into one response.
+    case longReply
+    case shardedDatabase
+    /// The caller of a Run may not store scripts in its database.
+    case scriptDenied
     case notACounter
     /// No answer: the Lock joins its key's queue.
     case lockIsHeld
@@ -85,6 +95,23 @@ enum Refusal: Error {
                 "the call would write and return \(bytes) bytes (limit \(node.table.settings.maxEntryBytes)): split it",
                 reason: .tooLarge
             )
+        case .longRun:
+            RPCError(
+                .resourceExhausted,
+                "the commands use too many keys or bytes for one atomic step, so nothing was written: split them",
+                reason: .tooLarge
+            )
+        case .longReply:
+            RPCError(
+                .resourceExhausted,
+                "the replies would exceed \(node.table.settings.maxEntryBytes) bytes, so nothing was written: read "
+                    + "fewer keys at once, or raise the cluster's limit on values",
+                reason: .tooLarge
+            )
+        case .shardedDatabase:
+            RPCError(.failedPrecondition, "the database is sharded: name a partition", reason: .shardedDatabase)
+        case .scriptDenied:
+            RPCError(.permissionDenied, "storing a script needs the permission to write some key of its database")
         case .notACounter:
             RPCError(.failedPrecondition, "the key's value is not a signed 64-bit integer in decimal digits")
         case .lockIsHeld: .lockIsHeld

@@ -206,6 +206,77 @@ extension ShardStream {
             ? (.none, true) : (record.version, false)
     }
 
+    // MARK: Reads of several keys
+
+    /// What became of a call that only reads.
+    enum Reading {
+        /// The reply may leave once this version is committed.
+        case answered(dependsOn: Version)
+        /// Only the primary can answer.
+        case needsPrimary
+    }
+
+    /// S14: runs a call that only reads, on any member. It makes an entry only at the primary, and only where a lease
+    /// and the commit do not show that all its records were current at one moment.
+    /// - Parameters:
+    ///   - heldBytes: the size of the shard's replies that this loop already holds.
+    ///   - body: reads the keys, fills in the response, and returns the version of the newest record that it has seen.
+    mutating func read(
+        hasLease: Bool,
+        heldBytes: Int,
+        _ context: StreamContext,
+        reply: Reply,
+        _ body: (inout Draft, Draft.Response) throws(Refusal) -> Version
+    ) throws(Refusal) -> Reading {
+        guard let store, role.isPrimary || hasLease else { return .needsPrimary }
+        let scratchBytes = Draft.scratchBytes(steps: 1)
+        return try withUnsafeTemporaryAllocation(byteCount: scratchBytes, alignment: 8) { scratch in
+            var draft = Draft(
+                version: commit,
+                store: store,
+                firstPlace: KeyPlace(hash: 0, fingerprint: 0),
+                steps: 0,
+                scratch: scratch.baseAddress.unsafelyUnwrapped,
+                now: context.now
+            )
+            let response = draft.allocate(Kv__WriteResponse.self, count: 1)
+            kv__write_response__init(response)
+            return Result { () throws(Refusal) -> Reading in
+                let newest = try body(&draft, response)
+                guard let version = try settle(draft, newest: newest, hasLease: hasLease, context) else {
+                    return .needsPrimary
+                }
+                let bytes = draft.maxBytes(of: response)
+                guard version <= commit || settings.budget.admits(shardBytes: heldBytes + bytes) else {
+                    throw .overloaded
+                }
+                reply.send(response, maxBytes: bytes)
+                return .answered(dependsOn: version)
+            }
+        }.get()
+    }
+
+    /// Returns the version whose commit confirms what a draft has read, or nil if only the primary can confirm it.
+    private mutating func settle(_ draft: borrowing Draft, newest: Version, hasLease: Bool, _ context: StreamContext)
+        throws(Refusal) -> Version?
+    {
+        var expired: [[UInt8]] = []
+        for item in UnsafeBufferPointer(start: draft.items, count: draft.count) {
+            // A draft that only reads writes nothing but the tombstones of expired values.
+            if item.isWritten, keeps(.primaryExpires) { expired.append(Array(item.key)) }
+            if witnessed.set(of: item.key, hash: item.place.hash) != nil, keeps(.witnessRead) { return nil }
+        }
+        let isOrdered = draft.count > 1 && keeps(.orderedRead)
+        if hasLease || !keeps(.emptyEntry), expired.isEmpty, newest <= commit || !isOrdered { return newest }
+        guard role.isPrimary else { return nil }
+        // Expiry stops only for lack of room, so room afterwards shows that it was complete.
+        expire(expired, context)
+        guard hasRoom else { throw .overloaded }
+        append(flags: isOrdered ? .severalKeys : [], context)
+        if isOrdered { announceCommit(of: last) }
+        return last
+    }
+
     // MARK: Entries without a call
 
     /// S12, then the opening entry of S1.

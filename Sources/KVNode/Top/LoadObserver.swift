@@ -6,6 +6,7 @@ import KVWire
 struct LoadObserver {
     private let node: Node
     private let access: AccessControl
+    private let runs: RunExecutor
     private let samples: RequestSamples
     private let slowLog: SlowLog
     private var schedule: SamplingSchedule
@@ -14,8 +15,8 @@ struct LoadObserver {
     /// The next request of a client stands for all of this pass in the slow log.
     private var isLoopWaitNew = false
 
-    init(_ node: Node, access: AccessControl, seed: UInt64) {
-        (self.node, self.access) = (node, access)
+    init(_ node: Node, access: AccessControl, runs: RunExecutor, seed: UInt64) {
+        (self.node, self.access, self.runs) = (node, access, runs)
         (samples, slowLog) = (node.info.makeSamples(), node.info.slowLog)
         schedule = SamplingSchedule(seed: seed)
     }
@@ -45,12 +46,20 @@ struct LoadObserver {
         schedule.planNext()
         // The node that has forwarded a request counts it.
         if access.isMember(request.connection) { return }
+        let (client, weight) = (access.name(of: request.connection), schedule.interval)
+        if case .run = command {
+            return runs.forEachCommand { [samples] key, isWrite in
+                let hash = RoutingHash.fingerprint(key)
+                samples.add(key: key, hash: hash, isWrite: isWrite, from: client, weight: weight, now: now)
+            }
+        }
+        let hash = command.target?.place.fingerprint ?? RoutingHash.fingerprint(command.key)
         samples.add(
             key: command.key,
-            hash: command.target?.place.fingerprint ?? RoutingHash.fingerprint(command.key),
+            hash: hash,
             isWrite: request.method != .get,
-            from: access.name(of: request.connection),
-            weight: schedule.interval,
+            from: client,
+            weight: weight,
             now: now
         )
     }

@@ -22,7 +22,7 @@ struct Draft {
         /// What the table's record takes, also if it is a tombstone.
         fileprivate var storedBytes = 0
         /// The entry has a record of it.
-        fileprivate var isWritten = false
+        fileprivate(set) var isWritten = false
 
         var hasValue: Bool { !version.isNone }
     }
@@ -54,11 +54,11 @@ struct Draft {
 
     /// That of the entry.
     let version: Version
-    private unowned(unsafe) let store: ShardStore
-    private let now: MonotonicTime
+    unowned(unsafe) let store: ShardStore
+    let now: MonotonicTime
     /// The hashes of the first key that the call names.
     private let firstPlace: KeyPlace
-    let items: UnsafeMutablePointer<Item>
+    private(set) var items: UnsafeMutablePointer<Item>
     private(set) var count = 0
     private let returned: UnsafeMutablePointer<Returned>
     private var returnedCount = 0
@@ -100,8 +100,18 @@ struct Draft {
         for index in 0..<count where items[index].place.hash == place.hash && items[index].key.hasSameBytes(as: key) {
             return items + index
         }
-        var item = Item(key: key, place: place)
+        return add(key, at: place).item
+    }
+
+    /// Looks up a key that has no item yet. `items` must have room for it.
+    /// - Returns: the new item, and the version of the key's record, even if that is a tombstone or has expired.
+    @inline(__always)
+    mutating func add(_ key: UnsafeRawBufferPointer, at place: KeyPlace) -> (
+        item: UnsafeMutablePointer<Item>, recordVersion: Version
+    ) {
+        var (item, recordVersion) = (Item(key: key, place: place), Version.none)
         if let record = store.stripe(place.hash).find(key, hash: place.hash) {
+            recordVersion = record.version
             item.storedBytes = Self.recordOverhead + key.count + record.value.count
             if record.hasValue(at: now) {
                 (item.value, item.deadline) = (record.value, record.expiresAt)
@@ -112,7 +122,19 @@ struct Draft {
         }
         (items + count).initialize(to: item)
         count += 1
-        return items + count - 1
+        return (items + count - 1, recordVersion)
+    }
+
+    /// Moves the items to larger memory, for a call that learns its keys only as it runs.
+    mutating func moveItems(to memory: UnsafeMutablePointer<Item>) {
+        memory.moveInitialize(from: items, count: count)
+        items = memory
+    }
+
+    /// Puts bytes that the call has computed into its result. Only the size of an entry limits them.
+    mutating func returnBytes(_ bytes: UnsafeRawBufferPointer, in response: Response) {
+        returnedBytes += bytes.count
+        response.pointee.value = .init(viewing: bytes)
     }
 
     /// Puts the key's value into a result.

@@ -22,6 +22,8 @@ enum Mutation {
     case touch(UnsafePointer<Kv__TouchRequest>)
     case transact(UnsafePointer<Kv__TransactRequest>)
     case lock(UnsafePointer<Kv__LockRequest>, Turn)
+    /// Redis commands: the Run that this executor has decoded last.
+    case run(Unmanaged<RunExecutor>)
     /// Only as an operation of a transaction.
     case get(UnsafePointer<Kv__GetRequest>)
 
@@ -58,6 +60,7 @@ enum Mutation {
         case .touch(let request): request.pointee.key.view
         case .transact(let request): request.pointee.firstKey
         case .lock(let request, _): request.pointee.key.view
+        case .run(let executor): executor.takeUnretainedValue().tag
         case .get(let request): request.pointee.key.view
         }
     }
@@ -81,6 +84,10 @@ enum Mutation {
         case .touch(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
         case .transact(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
         case .lock(let it, _): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
+        case .run(let executor):
+            { options($0.pointee.view, $0.pointee.call, $0.pointee.durability, $0.pointee.request_id) }(
+                executor.takeUnretainedValue().request
+            )
         case .get: Options()
         }
     }
@@ -109,7 +116,7 @@ enum Mutation {
         case .lock(let it, _):
             try rules.check(key, value: it.pointee.owner.len, ttlMilliseconds: it.pointee.ttl_ms)
             if it.pointee.owner.len == 0 || it.pointee.ttl_ms == 0 { throw .invalid(.lockWithoutOwnerOrEnd) }
-        case .get: try rules.check(key)
+        case .get, .run: try rules.check(key)
         }
     }
 
@@ -123,6 +130,7 @@ enum Mutation {
         case .touch(let request): try draft.touch(request.pointee, response)
         case .transact(let request): try request.pointee.run(in: &draft, response)
         case .lock(let request, let turn): try draft.lock(request.pointee, turn, response)
+        case .run(let executor): try executor.takeUnretainedValue().run(in: &draft, response)
         case .get(let request): try draft.get(request.pointee, response)
         }
     }
@@ -138,6 +146,7 @@ extension Method {
         case .touch: TouchRequest.self
         case .transact: TransactRequest.self
         case .lock: LockRequest.self
+        case .run: RunRequest.self
         default: nil
         }
     }

@@ -47,6 +47,7 @@ struct RequestDigest: BitwiseCopyable {
             add(it.pointee.owner)
             add(it.pointee.ttl_ms)
         case .get(let it): add(kind: 6, it.pointee.key, it.pointee.metadata_only)
+        case .run(let executor): executor.takeUnretainedValue().add(to: &self)
         case .transact(let it): it.pointee.add(to: &self)
         }
     }

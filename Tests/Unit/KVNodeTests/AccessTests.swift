@@ -1,4 +1,5 @@
 import KVCore
+import KVHistory
 import KVSecurity
 import KVSharding
 import KVWire
@@ -67,7 +68,7 @@ private final class GuardedServer {
 struct AccessTests {
     /// What a caller with one permission may call; `.heartbeat` and its like are for servers, whatever the token.
     private static let allowed: [(Permissions, Set<Method>)] = [
-        (.read, [.get, .getShardContents, .scan, .watch]),
+        (.read, [.get, .getShardContents, .scan, .watch, .run]),
         (.write, [.set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock]),
         (.administer, [.recover, .changeSettings, .getTop, .getPolicy, .changePolicy, .getPlan]),
     ]
@@ -262,6 +263,8 @@ struct AccessTests {
         guarded.flags = flags
         let own = Array("shop:1".utf8)
         for (method, name) in Method.all where !Self.forEverybody.union(Self.forKnownCallers).contains(method) {
+            // A Run refuses in the replies of its commands: see the next test.
+            if method == .run { continue }
             guard let allowed = Self.requests(for: own, beside: own)[method] else {
                 #expect(Self.isRefused(guarded.send(method, connection: 7)), "\(name)")
                 continue
@@ -277,6 +280,28 @@ struct AccessTests {
                     )
                 }
             }
+        }
+    }
+
+    @Test func aRunStaysWithinItsTokensPrefixes() throws {
+        let guarded = try GuardedServer("shop read,write certificate prefix={db0}:shop:")
+        guarded.handler.identified(connection: 7, names: ["shop"])
+        var run = RunRequest([["SET", "shop:1", "v"], ["SET", "blog", "v"], ["RENAME", "shop:1", "blog"]])
+        run.acls = [.init(tokenName: "forged", readPrefixes: [[]], writePrefixes: [[]])]
+        #expect(guarded.send([(.run, run.encoded())], connection: 7) == [.ok])
+        run.database = 1
+        #expect(guarded.send([(.run, run.encoded())], connection: 7) == [.ok])
+        let stored = ["{db0}:shop:1", "{db0}:blog", "{db1}:shop:1"].map { guarded.server.record(Array($0.utf8)) != nil }
+        #expect(stored == [true, false, false])
+        #expect(guarded.rules.audit.take(endsPeriod: false).first?.name == "shop")
+
+        let prefixes = [
+            "{db0.17}:shop:": true, "{db0}!m6:shop:1": true, "{db0}!m4:shop:": false, "{db0.": false, "{db0}!s": false,
+            "{db0}!layout": false, "{db1.17}:shop:": false,
+        ]
+        for (prefix, isAllowed) in prefixes {
+            let codes = guarded.send([(.scan, ScanRequest(prefix: Array(prefix.utf8)).encoded())], connection: 7)
+            #expect(codes == [isAllowed ? .ok : .permissionDenied], "\(prefix)")
         }
     }
 

@@ -1,0 +1,259 @@
+import CKeyValueProto
+import KVCore
+import KVRedis
+import KVStorage
+import KVWire
+
+/// Lets Redis commands read and write a `Draft`, the pending writes of one call. It turns Redis keys into record keys
+/// and wall-clock times into deadlines, and bounds the work of one Run. It is valid only under the shard's lock.
+final class DraftKeyspace: Keyspace {
+    /// The state of the Run in progress.
+    private struct State {
+        var draft: Draft
+        let request: UnsafePointer<Kv__RunRequest>
+        let partition: RedisPartition
+        let tag: Bytes
+        let limits: Limits
+        let now: Int64
+        var newestVersionRead = Version.none
+        /// An estimate of the bytes that the commands have searched or written.
+        var workBytes = 0
+        var writtenBytes = 0
+        /// Once this is set, every key looks absent and writes are ignored, so the remaining commands end quickly.
+        var failure: Refusal?
+    }
+
+    /// Limits the time for which one Run holds its shard to a fraction of a lease.
+    private static var maxWorkBytes: Int { 128 << 20 }
+    /// The cost of looking up a key, expressed in bytes of work.
+    private static var lookupWorkBytes: Int { 512 }
+
+    private let settings: StreamSettings
+    private let maxCollectionBytes: Int
+    /// The prefix by which ACLs know the keys of each database.
+    private let aclPrefixes = (0..<RedisPartition.databaseCount).map { RecordSpace.key.prefix(in: .init(whole: $0)) }
+    private let state = UnsafeMutablePointer<State>.allocate(capacity: 1)
+    @exclusivity(unchecked) private var memory = RunMemory()
+    @exclusivity(unchecked) private var index = ItemIndex()
+    @exclusivity(unchecked) private var deniedKey: [UInt8]?
+
+    init(_ settings: StreamSettings, maxCollectionBytes: Int) {
+        self.settings = settings
+        self.maxCollectionBytes = maxCollectionBytes
+    }
+
+    deinit { state.deallocate() }
+
+    /// - Parameter draft: must be empty.
+    func begin(_ request: UnsafePointer<Kv__RunRequest>, in partition: RedisPartition, tag: Bytes, on draft: Draft) {
+        let (limits, now) = (settings.cluster.limits, Int64(clamping: settings.wall(at: draft.now).milliseconds))
+        state.initialize(
+            to: State(draft: draft, request: request, partition: partition, tag: tag, limits: limits, now: now)
+        )
+        index.resize(to: 4, &state.pointee.draft, in: &memory)
+    }
+
+    /// The draft with all writes. It points into this keyspace until `end`.
+    func result() throws(Refusal) -> Draft {
+        if let failure = state.pointee.failure { throw failure }
+        return state.pointee.draft
+    }
+
+    var newestVersionRead: Version { state.pointee.newestVersionRead }
+
+    /// - Returns: a key that the caller's ACL refused, if there was one.
+    func end() -> [UInt8]? {
+        memory.reset()
+        return deniedKey.take()
+    }
+
+    // MARK: Keyspace
+
+    var now: Int64 { state.pointee.now }
+    var version: UInt64 { state.pointee.draft.version.rawValue }
+    var maxValueBytes: Int { state.pointee.limits.maxValueBytes }
+    var isFull: Bool { state.pointee.writtenBytes >= maxValueBytes / 4 || state.pointee.workBytes >= 4 << 20 }
+
+    func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle? {
+        if !acl.isUnlimited, !acl.allows(key, in: aclPrefix, writing: writing) {
+            deniedKey = aclPrefix + key.prefix(100)
+            return .denied
+        }
+        if writing, isReadOnly { return .readOnly }
+        if state.pointee.partition.isSharded, state.pointee.partition.slot != HashSlot.of(key: key) {
+            return .otherSlot
+        }
+        return writing && state.pointee.tag.count + 1 + key.count > settings.cluster.storedLimits.maxKeyBytes
+            ? .tooLong : nil
+    }
+
+    func find(_ name: Bytes, in space: RecordSpace) -> KeyspaceRecord? {
+        if space == .script, !mayUseDatabase(writing: false) { return nil }
+        guard let item = item(name, in: space), item.pointee.hasValue else { return nil }
+        state.pointee.workBytes += min(item.pointee.value.count, maxCollectionBytes)
+        let ttl = state.pointee.draft.ttlMillisecondsRemaining(of: item)
+        return KeyspaceRecord(
+            value: item.pointee.value,
+            expiresAt: ttl == 0 ? 0 : now + ttl,
+            version: item.pointee.version.rawValue
+        )
+    }
+
+    func set(_ name: Bytes, in space: RecordSpace, to value: Bytes, expiresAt: Int64) {
+        guard let item = writableItem(name, in: space) else { return }
+        if value.count > maxValueBytes { return fail(.longValue(bytes: value.count)) }
+        if item.pointee.key.count > state.pointee.limits.maxKeyBytes {
+            return fail(.longKey(bytes: item.pointee.key.count))
+        }
+        state.pointee.writtenBytes += item.pointee.key.count + value.count
+        state.pointee.workBytes += value.count
+        // The request outlives the draft, so a value that lies within it needs no copy.
+        let isInRequest = state.pointee.request.pointee.commands.view.encloses(value)
+        state.pointee.draft.set(
+            item,
+            to: isInRequest ? value : memory.copy(value),
+            ttlMilliseconds: ttl(until: expiresAt)
+        )
+    }
+
+    func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64) {
+        guard let item = writableItem(name, in: space), item.pointee.hasValue else { return }
+        // While a replica joins, the entry carries the value too.
+        state.pointee.writtenBytes += item.pointee.key.count + item.pointee.value.count
+        state.pointee.draft.renew(item, ttlMilliseconds: ttl(until: expiresAt))
+    }
+
+    func delete(_ name: Bytes, in space: RecordSpace) {
+        guard let item = writableItem(name, in: space) else { return }
+        state.pointee.writtenBytes += item.pointee.key.count
+        state.pointee.draft.delete(item)
+    }
+
+    // MARK: Items
+
+    private var acl: RunACL { RunACL(state.pointee.request) }
+    private var aclPrefix: [UInt8] { aclPrefixes[state.pointee.partition.database] }
+    private var isReadOnly: Bool { state.pointee.request.pointee.read_only != 0 }
+
+    private func mayUseDatabase(writing: Bool) -> Bool { acl.allowsSomeKey(in: aclPrefix, writing: writing) }
+
+    private func ttl(until expiresAt: Int64) -> Int64 { expiresAt == 0 ? 0 : max(expiresAt, now + 1) - now }
+
+    private func fail(_ refusal: Refusal) { state.pointee.failure = state.pointee.failure ?? refusal }
+
+    private func writableItem(_ name: Bytes, in space: RecordSpace) -> UnsafeMutablePointer<Draft.Item>? {
+        if isReadOnly { return nil }
+        if space == .script, !mayUseDatabase(writing: true) { fail(.scriptDenied) }
+        return item(name, in: space)
+    }
+
+    /// The draft's item for a record, or nil if the Run has failed. The pointer is valid until the next call.
+    private func item(_ name: Bytes, in space: RecordSpace) -> UnsafeMutablePointer<Draft.Item>? {
+        state.pointee.workBytes += Self.lookupWorkBytes + name.count
+        if state.pointee.workBytes > Self.maxWorkBytes { fail(.longRun) }
+        guard case nil = state.pointee.failure else { return nil }
+        let separator = Bytes(start: space.separator.utf8Start, count: space.separator.utf8CodeUnitCount)
+        let key = memory.join(state.pointee.tag, separator, name)
+        let count = state.pointee.draft.count
+        // Most commands write the key that they have just read.
+        if count > 0, case let last = state.pointee.draft.items + (count - 1), last.pointee.key.hasSameBytes(as: key) {
+            return last
+        }
+        if count == index.capacity { index.resize(to: 8 * count, &state.pointee.draft, in: &memory) }
+        let place = KeyPlace(key, settings.pool)
+        let slot = index.slot(of: key, hash: place.hash)
+        if let known = slot.pointee { return known }
+        let (item, version) = state.pointee.draft.add(key, at: place)
+        state.pointee.newestVersionRead = max(state.pointee.newestVersionRead, version)
+        slot.pointee = item
+        return item
+    }
+}
+
+/// A hash table with linear probing over a draft's items. It is never more than half full.
+private struct ItemIndex {
+    typealias Slot = UnsafeMutablePointer<Draft.Item>?
+
+    /// The number of items that the draft has room for: a power of two.
+    private(set) var capacity = 0
+    private var slots: UnsafeMutablePointer<Slot>!
+
+    mutating func resize(to capacity: Int, _ draft: inout Draft, in memory: inout RunMemory) {
+        self.capacity = capacity
+        draft.moveItems(to: memory.allocate(Draft.Item.self, count: capacity))
+        slots = memory.allocate(Slot.self, count: 2 * capacity)
+        slots.initialize(repeating: nil, count: 2 * capacity)
+        for item in draft.items..<draft.items + draft.count {
+            slot(of: item.pointee.key, hash: item.pointee.place.hash).pointee = item
+        }
+    }
+
+    /// The slot that has the key's item, or else the empty slot where it belongs.
+    func slot(of key: Bytes, hash: UInt64) -> UnsafeMutablePointer<Slot> {
+        let mask = 2 * capacity - 1
+        var position = Int(truncatingIfNeeded: hash) & mask
+        while let item = slots[position], item.pointee.place.hash != hash || !item.pointee.key.hasSameBytes(as: key) {
+            position = (position + 1) & mask
+        }
+        return slots + position
+    }
+}
+
+/// An arena for the keys and values of one Run. Nothing in it moves, and `reset` frees it all.
+private struct RunMemory: ~Copyable {
+    private static var blockBytes: Int { 64 << 10 }
+
+    private let firstBlock = UnsafeMutableRawPointer.allocate(byteCount: blockBytes, alignment: 8)
+    private var moreBlocks: [UnsafeMutableRawPointer] = []
+    private var next: UnsafeMutableRawPointer
+    private var freeBytes = blockBytes
+
+    init() { next = firstBlock }
+
+    deinit {
+        for block in moreBlocks { block.deallocate() }
+        firstBlock.deallocate()
+    }
+
+    mutating func reset() {
+        while !moreBlocks.isEmpty { moreBlocks.removeLast().deallocate() }
+        (next, freeBytes) = (firstBlock, Self.blockBytes)
+    }
+
+    @inline(__always)
+    mutating func allocate<Element>(_: Element.Type, count: Int) -> UnsafeMutablePointer<Element> {
+        let bytes = (count * MemoryLayout<Element>.stride + 7) & ~7
+        if bytes > freeBytes {
+            freeBytes = max(bytes, Self.blockBytes)
+            next = .allocate(byteCount: freeBytes, alignment: 8)
+            moreBlocks.append(next)
+        }
+        defer { (next, freeBytes) = (next + bytes, freeBytes - bytes) }
+        return next.bindMemory(to: Element.self, capacity: count)
+    }
+
+    mutating func copy(_ bytes: Bytes) -> Bytes {
+        join(bytes, Bytes(start: nil, count: 0), Bytes(start: nil, count: 0))
+    }
+
+    @inline(__always)
+    mutating func join(_ first: Bytes, _ second: Bytes, _ third: Bytes) -> Bytes {
+        let start = UnsafeMutableRawPointer(allocate(UInt8.self, count: first.count + second.count + third.count))
+        var count = 0
+        func append(_ part: Bytes) {
+            if let source = part.baseAddress { (start + count).copyMemory(from: source, byteCount: part.count) }
+            count += part.count
+        }
+        append(first)
+        append(second)
+        append(third)
+        return Bytes(start: start, count: count)
+    }
+}
+
+extension Bytes {
+    fileprivate func encloses(_ part: Bytes) -> Bool {
+        guard let start = baseAddress, let partStart = part.baseAddress else { return false }
+        return partStart >= start && partStart + part.count <= start + count
+    }
+}

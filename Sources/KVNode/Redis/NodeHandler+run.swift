@@ -1,0 +1,93 @@
+import CKeyValueProto
+import KVCore
+import KVWire
+
+/// Answers Run, a batch of Redis commands: as any other write, or by rule S14 if it only reads.
+extension NodeHandler {
+    /// Adds the caller's ACL to the request first, so that every node that gets the Run enforces it.
+    @inline(never)
+    func run(_ exchange: Exchange) -> Refusal? {
+        let original = exchange.request.pointee
+        guard needsTokens, let acl = access.runACL(of: original.connection) else { return runWithACL(exchange) }
+        return (acl + original.payload).withUnsafeBytes { payload in
+            var request = RequestFrame(
+                method: .run,
+                requestID: original.requestID,
+                timeoutMilliseconds: original.timeoutMilliseconds,
+                payload: payload,
+                connection: original.connection
+            )
+            request.isRouted = original.isRouted
+            return withUnsafePointer(to: request) {
+                runWithACL(Exchange(request: $0, now: exchange.now, output: exchange.output))
+            }
+        }
+    }
+
+    private func runWithACL(_ exchange: Exchange) -> Refusal? {
+        let mutation = Mutation.run(.passUnretained(runs))
+        do throws(Refusal) {
+            try runs.decode(exchange.request.pointee.payload)
+            try mutation.options.checkID()
+        } catch { return error }
+        defer { if let key = runs.end() { auditDenial(of: key, exchange) } }
+        guard table.store(runs.shard) != nil || exchange.request.pointee.isRouted else {
+            return .notHosted(shard: runs.shard)
+        }
+        guard runs.request.pointee.read_only == 0 else { return readRun(of: runs.shard, mutation.options, exchange) }
+        // A Run hashes its keys as it meets them.
+        return write(mutation, at: KeyPlace(hash: 0, fingerprint: 0), of: runs.shard, exchange)
+    }
+
+    private func readRun(of shard: Int, _ options: Mutation.Options, _ exchange: Exchange) -> Refusal? {
+        let (request, now, start) = (exchange.request.pointee, exchange.now, exchange.output.count)
+        var wait: (version: Version, generation: UInt64)?
+        let refusal = withStream(shard) { stream -> Refusal? in
+            do throws(Refusal) {
+                let reading = try stream.read(
+                    hasLease: table.hasLease(shard, now: now),
+                    heldBytes: held.pointee.bytes(of: shard, .commit) + request.payload.count,
+                    context(now),
+                    reply: Reply(frames: frames, output: exchange.output, requestID: exchange.id),
+                    runs.run
+                )
+                guard case .answered(let version) = reading else { return .wrongView(shard: shard) }
+                if version > stream.commit, stream.keeps(.holdRead) {
+                    stream.loops.waiting |= loopBit
+                    wait = (version, stream.generation)
+                }
+                return nil
+            } catch { return error }
+        }
+        switch refusal {
+        case .wrongView where options.view == View.Number.none || request.isRouted, .notReady where request.isRouted:
+            return forward(request, of: shard, now: now)
+        case let refusal?: return refusal
+        case nil: break
+        }
+        guard let wait else { return nil }
+        look(at: shard)
+        // With an id from this node, the Run is retried at the next primary if this replica leaves meanwhile.
+        let call = options.hasID ? CallID.none : held.pointee.nameCall(of: shard, .commit, began: 0)
+        hold(
+            request,
+            key: runs.tag,
+            from: start,
+            in: exchange.output,
+            of: shard,
+            wait.generation,
+            until: wait.version,
+            .commit,
+            named: call,
+            now: now
+        )
+        return nil
+    }
+
+    @inline(never)
+    private func auditDenial(of key: [UInt8], _ exchange: Exchange) {
+        let (token, key) = (RunACL(runs.request).tokenName, String(decoding: key, as: UTF8.self))
+        let error = RPCError(.permissionDenied, "\(token.debugDescription) may not use the key \(key.debugDescription)")
+        meter.fail(.run, access.audited(error, on: exchange.request.pointee.connection).code)
+    }
+}

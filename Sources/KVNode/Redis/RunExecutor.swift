@@ -1,0 +1,173 @@
+import CKeyValueProto
+import KVCore
+import KVRedis
+import KVSharding
+import KVStorage
+import KVWire
+import Synchronization
+
+/// Executes the Runs of one event loop, one at a time. A Run is a batch of Redis commands for one shard.
+///
+/// `decode` makes a request the current Run. The shard's stream then calls `run` with a draft, as for any other write.
+final class RunExecutor {
+    /// Where the records of a partition live.
+    private final class Location {
+        let partition: RedisPartition
+        /// The key of the record that says whether the database is sharded. It begins with the partition's hash tag.
+        let layoutKey: Bytes
+        let layoutPlace: KeyPlace
+        let tag: Bytes
+        let shard: Int
+
+        init(_ partition: RedisPartition, _ settings: StreamSettings) {
+            let key = RecordSpace.layout.prefix(in: partition)
+            let memory = UnsafeMutableRawBufferPointer.allocate(byteCount: key.count, alignment: 1)
+            memory.copyBytes(from: key)
+            self.partition = partition
+            layoutKey = Bytes(memory)
+            layoutPlace = KeyPlace(layoutKey, settings.pool)
+            tag = Bytes(rebasing: layoutKey.dropLast(RecordSpace.layout.separator.utf8CodeUnitCount))
+            shard = settings.shard(of: tag)
+        }
+
+        deinit { layoutKey.deallocate() }
+    }
+
+    private let table: ShardTable
+    private let decoder = RequestDecoder(arenaBytes: 128 << 10)
+    private let replies = OutputBuffer(capacity: 16 << 10)
+    private let keyspace: DraftKeyspace
+    private let interpreter: Interpreter
+    private let sampleParser = CommandParser()
+    private let scripts: (any ScriptRunner)?
+    /// The locations of the databases that are not sharded, by number.
+    private let wholeDatabases: [Location]
+
+    @exclusivity(unchecked) private var current: UnsafePointer<Kv__RunRequest>?
+    @exclusivity(unchecked) private var location: Location
+    /// No Run has been executed in this pass of the event loop yet.
+    @exclusivity(unchecked) private var isNewPass = true
+
+    init(_ support: RedisSupport, _ table: ShardTable) {
+        self.table = table
+        scripts = support.makeScriptRunner()
+        interpreter = Interpreter(scripts: scripts, maxCollectionBytes: support.maxCollectionBytes)
+        keyspace = DraftKeyspace(table.settings, maxCollectionBytes: support.maxCollectionBytes)
+        wholeDatabases = (0..<RedisPartition.databaseCount).map { Location(RedisPartition(whole: $0), table.settings) }
+        location = wholeDatabases[0]
+    }
+
+    func beginPass() { isNewPass = true }
+
+    /// Makes a request the current Run.
+    func decode(_ payload: Bytes) throws(Refusal) {
+        current = nil
+        decoder.reset(firstPayloadBytes: payload.count)
+        guard let request = decoder.run(payload) else { throw .malformed }
+        guard table.settings.routing.hashTags || table.shardCount == 1 else { throw .invalid(.withoutHashTags) }
+        guard
+            let partition = RedisPartition(
+                database: Int(request.pointee.database),
+                number: Int(request.pointee.partition)
+            )
+        else { throw .invalid(.unknownPartition) }
+        if partition != location.partition {
+            location = partition.isSharded ? Location(partition, table.settings) : wholeDatabases[partition.database]
+        }
+        current = UnsafePointer(request)
+    }
+
+    // MARK: The current Run
+
+    var request: UnsafePointer<Kv__RunRequest> { current! }
+    var shard: Int { location.shard }
+    /// The hash tag that all keys of the Run begin with.
+    var tag: Bytes { location.tag }
+
+    /// Runs the commands under the shard's lock, and fills in the response. If it throws, the draft must be dropped.
+    /// - Returns: the version of the newest record that the commands have read.
+    @discardableResult
+    func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) -> Version {
+        if !location.partition.isSharded { try checkLayout(in: draft.store) }
+        if exchange(&isNewPass, with: false) { scripts?.beginPass() }
+        scripts?.beginRun()
+        keyspace.begin(request, in: location.partition, tag: tag, on: draft)
+        do throws(RunFailure) {
+            if hasChangedWatchedKey {
+                response.pointee.condition_failed = 1
+            } else {
+                response.pointee.counter = Int64(
+                    try interpreter.run(
+                        request.pointee.commands.view,
+                        atomic: request.pointee.atomic != 0,
+                        maxReplyBytes: table.settings.maxEntryBytes,
+                        in: keyspace,
+                        reply: ReplyWriter(replies, resp3: request.pointee.resp3 != 0)
+                    )
+                )
+            }
+        } catch {
+            switch error {
+            case .malformed: throw .invalid(.malformedCommands)
+            case .longReply: throw .longReply
+            case .scriptsBusy: throw .notReady(shard: shard)
+            }
+        }
+        draft = try keyspace.result()
+        draft.returnBytes(replies.bytes, in: response)
+        if request.pointee.with_version != 0 { response.pointee.version = draft.version.rawValue }
+        return keyspace.newestVersionRead
+    }
+
+    /// Releases the memory of a Run whose entry and response have been written.
+    /// - Returns: a key that the caller's ACL refused, if there was one.
+    func end() -> [UInt8]? {
+        replies.clear()
+        return keyspace.end()
+    }
+
+    private var hasChangedWatchedKey: Bool {
+        UnsafeBufferPointer(start: request.pointee.watched, count: request.pointee.n_watched).contains { watched in
+            guard let watched = watched?.pointee, keyspace.obstacle(to: watched.key.view, writing: false) == nil
+            else { return true }
+            return keyspace.find(watched.key.view, in: .key)?.version ?? 0 != watched.version
+        }
+    }
+
+    /// Refuses to use the ordinary layout of a database that is sharded, or is about to be. A `changing` record counts
+    /// until its tombstone arrives, whatever this node's clock says, because the next primary may still find it alive.
+    private func checkLayout(in store: ShardStore) throws(Refusal) {
+        let hash = location.layoutPlace.hash
+        guard let record = store.stripe(hash).find(location.layoutKey, hash: hash), record.kind == .live else { return }
+        let isCommitted = record.version.rawValue <= table.gate(shard).pointee.commit.load(ordering: .acquiring)
+        throw isCommitted && record.value.elementsEqual(DatabaseLayout.sharded.rawValue.utf8)
+            ? .shardedDatabase : .notReady(shard: shard)
+    }
+
+    /// Hashes what the Run asks for, so that the shard can tell a retry from another request with the same id.
+    func add(to digest: inout RequestDigest) {
+        let run = request.pointee
+        digest.add(run.commands)
+        digest.add(run.partition << 4 | run.database)
+        digest.add(run.resp3 << 2 | run.atomic << 1 | run.with_version)
+        for case let watched? in UnsafeBufferPointer(start: run.watched, count: run.n_watched) {
+            digest.add(watched.pointee.key)
+            digest.add(watched.pointee.version)
+        }
+        // A token with prefixes must not get the replies of another token's Run.
+        if run.n_acls > 0 { for byte in RunACL(request).tokenName.utf8 { digest.add(byte) } }
+    }
+
+    /// Shows the first key of each of the first 128 commands, for `shardkv top`.
+    func forEachCommand(_ body: (_ key: Bytes, _ isWrite: Bool) -> Void) {
+        guard var rest = current?.pointee.commands.view else { return }
+        let prefix = RecordSpace.key.prefix(in: location.partition)
+        for _ in 0..<128 {
+            guard case .complete(let arguments, let length) = sampleParser.parse(rest) else { return }
+            rest = Bytes(rebasing: rest[length...])
+            guard let name = arguments.first, let command = CommandTable.find(name: name) else { continue }
+            let key = command.keyIndices(in: arguments).first { _ in true }.map { prefix + arguments[$0] } ?? []
+            key.withUnsafeBytes { body($0, command.writes) }
+        }
+    }
+}

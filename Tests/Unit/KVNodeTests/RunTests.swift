@@ -1,0 +1,64 @@
+import KVCore
+import KVHistory
+import KVWire
+import Testing
+
+@testable import KVNode
+
+/// Redis commands as the node executes and replicates them.
+struct RunTests {
+    private let replicas = Replicas()
+
+    private func send(_ request: some MutationRequest) -> (response: MutationResponse?, error: RPCError?) {
+        let call = replicas.n1.submit(request)
+        replicas.settle()
+        return (call.response, call.error)
+    }
+
+    private func replies(_ request: RunRequest) -> String? {
+        send(request).response.map { String(decoding: $0.value, as: UTF8.self) }
+    }
+
+    private func isStored(_ key: String) -> Bool { replicas.n3.record(Array(key.utf8)) != nil }
+
+    @Test func aLongRunIsCutUnlessItIsAtomic() {
+        var run = RunRequest((0..<600).map { ["INCR", "k\($0 % 300)"] })
+        #expect(send(run).response?.counter == 600 - 128)
+        #expect(isStored("{db0}:k127") && !isStored("{db0}:k128"))
+        run.atomic = true
+        #expect(send(run).response?.counter == 0)
+        #expect(replies(RunRequest([["GET", "k0"], ["GET", "k299"]], readOnly: true)) == "$1\r\n3\r\n$1\r\n2\r\n")
+    }
+
+    @Test func aRunThatFailsWritesNothing() {
+        var run = RunRequest([["SET", "a", "1"]])
+        run.commands += "*1\r\n$x".utf8
+        #expect(send(run).error?.code == .invalidArgument)
+        run = RunRequest(
+            [["SET", "a", String(repeating: "v", count: 50_000)]] + repeatElement(["STRLEN", "a"], count: 3000)
+        )
+        run.atomic = true
+        #expect(send(run).error?.reason == .tooLarge)
+        #expect(replies(RunRequest([["SET", "a", "1"]], readOnly: true))?.first == "-")
+        #expect(!isStored("{db0}:a"))
+    }
+
+    @Test func aChangedWatchedKeyStopsTheRun() throws {
+        var run = RunRequest([["INCR", "a"]])
+        run.watched = [.init(key: Array("a".utf8))]
+        #expect(replies(run) == ":1\r\n")
+        #expect(send(run).response?.isConditionFailed == true)
+    }
+
+    @Test func theLayoutRecordClosesTheOrdinaryDatabase() {
+        var run = RunRequest([["SET", "a", "1"]])
+        for (layout, reason) in [("changing", Reason.notReady), ("sharded", .shardedDatabase)] {
+            _ = send(SetRequest(key: Array("{db0}!layout".utf8), value: Array(layout.utf8)))
+            #expect(send(run).error?.reason == reason)
+        }
+        run.partition = 1
+        #expect(replies(run)?.hasPrefix("-CROSSSLOT") == true)
+        run.partition = 1 + 15495
+        #expect(replies(run) == "+OK\r\n" && isStored("{db0.15495}:a") && !isStored("{db0}:a"))
+    }
+}
