@@ -299,7 +299,7 @@ final class Faults {
         guard let name = anyNode() else { return }
         happened("stranger")
         let request = SetRequest(
-            key: Array("k\(scenario.load.contents.key(&random))".utf8),
+            key: scenario.key(scenario.load.contents.key(&random)),
             value: Array("a stranger's".utf8),
             view: 1,
             call: CallID(client: random.next() | 1, number: 0, firstOpen: 0, began: cluster.wall(name))

@@ -107,6 +107,8 @@ package struct Scenario: Sendable {
     /// Nil = the maps of the series place the shards.
     package var planning: Planning?
     package var hashTags = false
+    /// The keys belong to a Redis database, and Runs read and write them beside the other calls.
+    package var usesRedis = false
     package var work: [Work] = []
     package var ablations: Set<Ablation> = []
     package var sickness: Sickness?
@@ -237,7 +239,7 @@ package struct Scenario: Sendable {
             "seed \(seed), \(milliseconds) ms, lease \(leaseMilliseconds) ms, \(nodes.count) nodes, \(shardCount) shards"
                 + (isLocal ? ", one machine" : "") + (hasDisks ? isDurable ? ", durable" : ", logged" : "")
                 + (minMembers.map { ", at least \($0) members" } ?? ""),
-            "\(load)", "also \(work)\(hashTags ? ", with hash tags" : "")",
+            "\(load)", "also \(work)\(hashTags ? ", with hash tags" : "")\(usesRedis ? " and Runs" : "")",
             "smallest clients \(smallestClients.sorted { $0.key < $1.key })",
             "replicating clients \(replicatingClients.sorted())", "\(rates)", "\(network)",
             (standstill.map { "\($0)" } ?? "no standstill") + (hasSmallPages ? ", small pages" : ""),

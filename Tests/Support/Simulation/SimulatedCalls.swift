@@ -15,7 +15,11 @@ extension Scenario {
         hashTags = random.chance(0.5)
         if random.chance(0.35) { work = Work.allCases.filter { _ in random.chance(0.5) } }
         if hasDisks, !work.contains(.transactions), random.chance(0.4) { work.append(.transactions) }
+        usesRedis = hashTags && random.chance(0.4)
     }
+
+    /// A key of the load.
+    func key(_ number: Int) -> [UInt8] { Array("\(usesRedis ? "{db0}:" : "")k\(number)".utf8) }
 }
 
 /// Callers of counters, transactions, sessions, locks and scans. They know no shards, and ask any node.
@@ -57,6 +61,7 @@ final class SimulatedCalls {
 
     func start() {
         for watcher in watchers { watcher.poll() }
+        if scenario.usesRedis { for _ in 1...3 { loop(readByRun) } }
         for work in scenario.work {
             switch work {
             case .counter: for _ in 1...2 { loop { self.increment(by: Int64(self.random.number(1...9)), $0) } }
@@ -138,6 +143,10 @@ final class SimulatedCalls {
     private func transfer(_ done: @escaping () -> Void) {
         let keys = accounts.shuffled(using: &random).prefix(2)
         let amount = Int64(random.number(1...1000))
+        if scenario.usesRedis, random.chance(0.5) {
+            let commands = zip(keys, [amount, -amount]).map { ["INCRBY", Self.redisKey($0), "\($1)"] }
+            return write(RunRequest(commands)) { _, _ in done() }
+        }
         let moves = zip(keys, [amount, -amount]).map {
             TransactRequest.Operation(request: .increment(IncrementRequest(key: $0, amount: $1)))
         }
@@ -154,19 +163,41 @@ final class SimulatedCalls {
     /// Reads all accounts in one transaction. Their sum is 0.
     private func audit(_ done: @escaping () -> Void) {
         let reads = accounts.map { TransactRequest.Operation(request: .get(GetRequest(key: $0))) }
-        write(TransactRequest(then: reads)) { [self] end, span in
+        let isRun = scenario.usesRedis && random.chance(0.7)
+        let run = RunRequest(accounts.map { ["GET", Self.redisKey($0)] }, readOnly: true)
+        let request: any MutationRequest = isRun ? run : TransactRequest(then: reads)
+        write(request) { [self] end, span in
             defer { done() }
             guard case .done(let response) = end else { return }
-            let balances = response.results.map { Int64(String(decoding: $0.value, as: UTF8.self)) ?? 0 }
+            let values = isRun ? response.bulkReplies.map { $0 ?? [] } : response.results.map(\.value)
+            let balances = values.map { Int64(String(decoding: $0, as: UTF8.self)) ?? 0 }
             if balances.reduce(0, +) == 0 { return }
             let text = "a transaction is not whole: the accounts are \(balances)"
             history.doubts.append(.init(text, Span(0, span.end), needsOlderRecords: true))
         }
     }
 
+    /// Reads up to three keys of the load in a read-only Run (S14), for the linearizability checker.
+    private func readByRun(_ done: @escaping () -> Void) {
+        let keys = (1...random.number(1...3)).map { _ in scenario.key(scenario.load.contents.key(&random)) }
+        write(RunRequest(keys.map { ["GET", Self.redisKey($0)] }, readOnly: true)) { [self] end, span in
+            defer { done() }
+            guard case .done(let response) = end else { return }
+            for (key, value) in zip(keys, response.bulkReplies) {
+                let read = Operation.Action.read(value.map { Contents.summary(of: $0) })
+                operations.append(Operation(client: "run", key: key, action: read, span: span))
+            }
+        }
+    }
+
+    private static func redisKey(_ key: [UInt8]) -> String {
+        String(decoding: key.dropFirst("{db0}:".count), as: UTF8.self)
+    }
+
     /// Eight keys of one shard: by their tag, or by chance.
     private lazy var accounts: [[UInt8]] = {
-        let keys = (0...).lazy.map { Array("{bank}\($0)".utf8) }
+        let prefix = scenario.usesRedis ? "{db0}:bank" : "{bank}"
+        let keys = (0...).lazy.map { Array("\(prefix)\($0)".utf8) }
         let shardCount = UInt32(scenario.hashTags ? 1 : scenario.shardCount)
         return Array(keys.filter { $0.withUnsafeBytes(RoutingHash.fnv1) % shardCount == 0 }.prefix(8))
     }()

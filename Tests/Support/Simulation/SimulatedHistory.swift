@@ -172,7 +172,7 @@ package struct SimulatedHistory: Sendable {
         let before = load.counts
         for client in clients {
             for number in 0..<scenario.load.contents.keyCount {
-                let key = Array("k\(number)".utf8)
+                let key = scenario.key(number)
                 let name = "\(client.name).probe"
                 load.write(client, name, key) { load.read(client, name, key) { _ in } }
             }

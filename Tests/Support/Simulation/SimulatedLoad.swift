@@ -67,7 +67,7 @@ final class SimulatedLoad {
 
     private func call(_ client: any StoreClient, _ name: String, _ done: @escaping () -> Void) {
         let load = scenario.load
-        let key = Array("k\(load.contents.key(&random))".utf8)
+        let key = scenario.key(load.contents.key(&random))
         if random.chance(load.readShare) { return read(client, name, key) { _ in done() } }
         let isDelete = random.chance(load.deleteShare)
         let life = !isDelete && random.chance(load.expiringShare) ? random.number(Self.shortLives) : 0

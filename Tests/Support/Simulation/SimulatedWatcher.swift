@@ -27,7 +27,7 @@ final class SimulatedWatcher {
         startedAt = cluster.awake
         random = SeededRandom.stream(13, of: scenario.seed)
         let isPrefix = random.chance(0.75)
-        request = WatchRequest(key: Array((isPrefix ? "k" : "k0").utf8), isPrefix: isPrefix, withExisting: true)
+        request = WatchRequest(key: scenario.key(0).dropLast(isPrefix ? 1 : 0), isPrefix: isPrefix, withExisting: true)
         node = scenario.nodes.randomElement(using: &random)!
         hopChance = [0, 0.1, 1].randomElement(using: &random)!
         pauseMilliseconds = [5, 50, 500].randomElement(using: &random)!

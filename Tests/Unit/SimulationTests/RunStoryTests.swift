@@ -1,0 +1,66 @@
+import KVCore
+import KVHistory
+import KVNode
+import KVWire
+import Simulation
+import Testing
+
+/// Rule S14: Runs that only read. Each schedule ends well with its rule, and badly without it.
+@Suite struct RunStoryTests {
+    private let both = ["n1", "n2"]
+    private let readBoth = RunRequest([["GET", "a"], ["GET", "b"]], readOnly: true)
+    private let one = Array("1".utf8)
+
+    @Test func everyMemberReadsCommittedRecordsWithoutAnEntry() throws {
+        let story = try Story(both)
+        #expect(story.cluster.set("{db0}:a", "1", on: "n1") == "done")
+        story.cluster.run(milliseconds: 1000)
+        story.hold(.store)
+        for name in both { #expect(story.ask(readBoth, name).response?.bulkReplies == [one, nil], story.log) }
+    }
+
+    /// The Run finds an uncommitted a and no b. A replicated Set of b follows it, and a read of a follows that Set.
+    @Test(arguments: [nil, Ablation.orderedRead]) func noSetOvertakesARun(without rule: Ablation?) throws {
+        let story = try Story(both, without: rule, isLocal: true)
+        story.hold(.store, .passOn)
+        story.ask(story.request("{db0}:a", "1"), "n1")
+        let run = story.ask(readBoth, "n1")
+        let isDone = story.replicate(story.request("{db0}:b", "2", client: 2), to: both)
+        let seen = story.peek("{db0}:a", on: "n2")
+        #expect(run.response == nil)
+        story.cluster.release()
+        story.cluster.run(milliseconds: 100)
+        #expect(run.response?.bulkReplies == [one, nil] && seen == "nothing", story.log)
+        #expect(isDone == (rule != nil), story.log)
+    }
+
+    @Test(arguments: [nil, Ablation.witnessRead]) func aWitnessDoesNotReadAStaleValue(without rule: Ablation?) throws {
+        let story = try Story(both, without: rule, isLocal: true)
+        story.hold(.store, .passOn)
+        #expect(story.replicate(story.request("{db0}:b", "1"), to: both))
+        let run = story.ask(readBoth, "n2")
+        story.cluster.release()
+        story.cluster.run(milliseconds: 100)
+        #expect(run.response?.bulkReplies == [nil, rule == nil ? one : nil], story.log)
+    }
+
+    @Test(arguments: [nil, Ablation.emptyEntry]) func aDeposedPrimaryDoesNotRead(without rule: Ablation?) throws {
+        let story = try Story(both, without: rule)
+        story.isolate("n1")
+        story.waitForMembers(["n2"])
+        #expect(story.cluster.set("{db0}:a", "1", on: "n2") == "done")
+        #expect(story.ask(readBoth, "n1").response?.bulkReplies == (rule == nil ? nil : [nil, nil]), story.log)
+    }
+
+    @Test func aForwardedRunTakesEffectOnceThroughAFailover() throws {
+        let story = try Story(both, isLocal: true)
+        story.cluster.network.holds = { $0.method == .store && $0.isAnswer }
+        let run = story.ask(RunRequest([["INCR", "a"], ["GET", "a"]]), "n2")
+        #expect(run.response == nil)
+        story.cluster.crash("n1")
+        story.waitForMembers(["n2"])
+        story.cluster.run(milliseconds: 2000)
+        #expect(run.response?.value == Array(":1\r\n$1\r\n1\r\n".utf8), story.log)
+        #expect(story.cluster.get("{db0}:a", on: "n2") == "1")
+    }
+}
