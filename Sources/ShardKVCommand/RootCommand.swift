@@ -25,7 +25,7 @@ struct RootCommand: AsyncParsableCommand {
         subcommands: [
             SetupCommand.self, ServerCommand.self, InitCommand.self, NodeCommand.self, PlanCommand.self,
             PolicyCommand.self,
-            SettingsCommand.self,
+            SettingsCommand.self, RedisCommand.self,
             GetCommand.self, SetCommand.self, DeleteCommand.self, IncrementCommand.self, TouchCommand.self,
             TTLCommand.self, KeysCommand.self, WatchCommand.self, TransactCommand.self, LockCommand.self,
             ShellCommand.self,
