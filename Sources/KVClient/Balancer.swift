@@ -1,12 +1,12 @@
 /// Chooses the replica that a read asks first.
 package protocol Balancer: Sendable {
-    /// An index into `nodes`, which is not empty and are the route's or a part of them.
-    /// - Parameter now: in microseconds.
+    /// Returns the index of the chosen replica in `nodes`, a non-empty subset of the route's nodes.
+    /// - Parameter now: the current time, in microseconds.
     func first(of nodes: [NodeState], route: Route, now: UInt64) -> Int
 }
 
-/// Each shard's replicas in turn. Every shard begins at a random one, so that clients which live for one call
-/// spread too.
+/// Chooses each shard's replicas in turn. It starts at a random replica, so that clients that make only one call also
+/// spread their load.
 package struct RoundRobinBalancer: Balancer {
     package init() {}
 
@@ -22,8 +22,7 @@ package struct RandomBalancer: Balancer {
         Int(RandomBalancer.mixed(route.nextTurn()) % UInt64(nodes.count))
     }
 
-    /// Turns consecutive numbers into numbers that look random: an own generator, since the system's costs a system
-    /// call.
+    /// Turns consecutive numbers into pseudo-random ones (SplitMix64). The system's generator would cost a system call.
     static func mixed(_ number: UInt64) -> UInt64 {
         var word = number &* 0x9e37_79b9_7f4a_7c15
         word = (word ^ (word >> 30)) &* 0xbf58_476d_1ce4_e5b9
@@ -32,8 +31,8 @@ package struct RandomBalancer: Balancer {
     }
 }
 
-/// The less busy of two random replicas. If all callers chose the least busy one, they would overload it. Two random
-/// choices spread them, and avoid a slow replica nearly as well.
+/// Chooses the less busy of two random replicas. If all callers chose the least busy one, they would overload it. Two
+/// random choices spread them, and avoid a slow replica nearly as well.
 package struct LeastCostBalancer: Balancer {
     package init() {}
 

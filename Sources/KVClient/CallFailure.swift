@@ -1,6 +1,6 @@
 package import KVWire
 
-/// Why a call failed: one code and one line for all nodes that were asked, and each one's own.
+/// The failure of a call: an overall status code and message, and the error of each node that was asked.
 package struct CallFailure: Error, Hashable, Sendable, CustomStringConvertible {
     package struct Replica: Hashable, Sendable {
         package var node: String
@@ -14,11 +14,11 @@ package struct CallFailure: Error, Hashable, Sendable, CustomStringConvertible {
 
     package var code: StatusCode
     package var message: String
-    /// Where there is one to name.
+    /// The node whose error determined the code, if any.
     package var node: String?
-    /// A write that may or may not have happened.
+    /// Whether the call is a write that may or may not have taken effect.
     package var isIndeterminate = false
-    /// It was not tried again because the client's budget for retries is used up.
+    /// Whether a retry was skipped because the client's retry budget is exhausted.
     package var isOutOfBudget = false
     /// Each node's last error, in the order in which they came.
     package var replicas: [Replica]
@@ -45,7 +45,7 @@ package struct CallFailure: Error, Hashable, Sendable, CustomStringConvertible {
         return failure
     }
 
-    /// - Parameter isInDoubt: the write may have happened all the same.
+    /// - Parameter isInDoubt: whether the write may have taken effect despite the errors.
     static func write(_ replicas: [Replica], isInDoubt: Bool, isOutOfBudget: Bool) -> CallFailure {
         var failure = unanswered(replicas)
         if isInDoubt {

@@ -2,16 +2,17 @@ internal import KVCore
 internal import KVWire
 internal import Synchronization
 
-/// Gives the ids of one client's writes: a `CallSeries` for each shard.
+/// Issues the call ids by which servers deduplicate a client's retried writes. Each shard has its own `CallSeries`.
 ///
-/// Each series has a client number of its own. The servers may route keys by another map than the client, and then the
-/// calls of two series meet in one call table.
+/// Each series has its own client number. If the servers route keys by a different shard map than the client, calls of
+/// two series can reach the same shard, where their ids must not collide.
 final class CallIDs: Sendable {
-    /// Above all shard numbers, so that no series gets the number 0.
+    /// The random number from which the series derive their client numbers. It exceeds all shard numbers, so no client
+    /// number is 0.
     private let base: UInt64
     private let time: any ClientTime
     private let series = Mutex<[Int: CallSeries]>([:])
-    /// How many lanes there are, and those that no open call has.
+    /// The number of lanes, and the unused ones. A lane is an identifier that only one open call uses at a time.
     private let lanes = Mutex<(count: UInt64, spare: [UInt64])>((0, []))
 
     init(time: any ClientTime, random: RandomSource) {
@@ -19,7 +20,7 @@ final class CallIDs: Sendable {
         self.time = time
     }
 
-    /// Opens a call. `end` must follow, whatever becomes of it.
+    /// Opens a call and returns its id. The caller must pass the id to `end`, whether the call succeeds or fails.
     func begin(_ shard: Int) -> CallID {
         let now = time.wallMilliseconds
         let client = base ^ UInt64(truncatingIfNeeded: shard - 1)
@@ -32,14 +33,14 @@ final class CallIDs: Sendable {
         return call
     }
 
-    /// Closes the call in the series that gave its id. A newer map may have another shard for its key.
+    /// Closes the call in the series that issued its id, even if a newer shard map assigns its key to another shard.
     func end(_ call: CallID) {
         let shard = Int(truncatingIfNeeded: call.client ^ base) &+ 1
         series.withLock { $0[shard]?.end(call) }
         lanes.withLock { $0.spare.append(call.lane) }
     }
 
-    /// Takes in a refusal with the reason `tooOld`, so that the shard accepts the next call.
+    /// Corrects the timestamps of future call ids after a `tooOld` error, so that the shard accepts the next call.
     func adjust(_ shard: Int, to error: RPCError) {
         let now = time.wallMilliseconds
         series.withLock {

@@ -1,34 +1,34 @@
 package import KVWire
 
-/// The strategy of one kind of call: decides which node to ask, when, and what an answer means. No I/O and no clock of
-/// its own.
+/// The state machine of one kind of call. It decides which node to ask and when, and interprets the responses. It does
+/// no I/O and reads no clock.
 ///
-/// To drive it: do what `next` says, until it says `wait`; ask it again when the wait is over, when a request has
-/// ended, or when the shard has a newer view. `RunningCall` does this.
+/// `RunningCall` drives a plan by executing the steps from `next` until it gets `wait`. It calls `next` again when the
+/// wait is over, a request has completed, or the shard has a newer view (its current list of replicas).
 package protocol CallPlan: Sendable {
     associatedtype Request: RequestMessage
     associatedtype Output: Sendable
 
-    /// Milliseconds, as `CallContext.now`.
+    /// The call's deadline, in milliseconds on the clock of `CallContext.now`.
     var deadline: UInt64 { get }
 
-    /// How long servers may hold the requests; nil = they answer at once.
+    /// How long servers may hold the requests as long polls, or nil if they answer immediately.
     var hold: Hold? { get }
 
-    /// What to do now.
+    /// Returns the step to execute now.
     mutating func next(_ context: CallContext) -> CallStep<Request, Output>
 
-    /// A request has ended.
-    /// - Parameter number: its place among all that `next` said to send, from 0.
+    /// Reports the result of a request to the plan.
+    /// - Parameter number: the zero-based index of the request among all those that `next` has returned.
     mutating func ended(_ number: Int, _ result: Result<Request.Response, RPCError>, _ context: CallContext)
 
-    /// An `offer` has ended; its number counts as that of a request.
+    /// Reports the result of an `offer` step. Offers and requests are numbered in one sequence.
     mutating func offerEnded(_ number: Int, _ result: Result<ReplicateSetResponse, RPCError>)
 
-    /// The call is over, whatever its outcome. Nothing else is called afterwards.
+    /// Releases the plan's resources when the call has succeeded or failed. No other method is called afterwards.
     mutating func close()
 
-    /// What the caller is told if the call ends now, because of `error`.
+    /// Returns the failure to report to the caller if `error` ends the call now.
     func failure(_ error: RPCError) -> CallFailure
 }
 
@@ -39,24 +39,24 @@ extension CallPlan {
 }
 
 package enum CallStep<Request: Sendable, Output: Sendable>: Sendable {
-    /// Send this, then ask for the next step.
+    /// Send the request to the node, then ask for the next step.
     case ask(node: String, Request)
-    /// The same for a Set that the client replicates.
+    /// Like `ask`, for a Set that the client sends to every replica itself.
     case offer(node: String, ReplicateSetRequest)
-    /// There is nothing to do until then; nil = until a request ends.
-    /// - Parameter looksForView: a newer view of the shard would help.
+    /// Wait until the given time or, if it is nil, until a request completes.
+    /// - Parameter looksForView: whether to poll other nodes for a newer view of the shard meanwhile.
     case wait(until: UInt64?, looksForView: Bool = false)
     case end(Result<Output, CallFailure>)
 }
 
 /// The inputs of a plan, other than its own state.
 package struct CallContext {
-    /// Milliseconds of a clock that never goes back.
+    /// The current time, in milliseconds on a monotonic clock.
     package var now: UInt64
     /// The newest route of the key's shard.
     package var route: Route
     package var random: RandomSource
-    /// Takes one from the budget for retries, if it has one.
+    /// Takes one retry from the retry budget. Returns false if the budget is exhausted.
     package var mayRetry: () -> Bool
 
     package init(

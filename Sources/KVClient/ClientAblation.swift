@@ -1,16 +1,17 @@
 #if ABLATIONS
     internal import Synchronization
 
-    /// A rule of the client that a test leaves out, to show what goes wrong without it.
+    /// A client rule from docs/replication.md that a mutation test can disable, to show what goes wrong without it.
     package enum ClientAblation: String, Sendable, CaseIterable {
-        /// S5: the client begins a new call after `tooOld`, although an earlier attempt may have been executed.
+        /// Disables S5: the client begins a new call after `tooOld`, although an earlier attempt may have been
+        /// executed.
         case onlyCopy = "only-copy"
-        /// S10: a replicated Set is done when the primary alone has taken it.
+        /// Disables S10: a Set that the client sends to all replicas succeeds as soon as the primary has accepted it.
         case allWitness = "all-witness"
     }
 
     extension ClusterClient {
-        /// Later calls do without these rules.
+        /// Disables these rules for later calls.
         package func leaveOut(_ rules: some Sequence<ClientAblation>) {
             let rules = Set(rules)
             ablations.withLock { $0 = rules }

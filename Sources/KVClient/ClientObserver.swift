@@ -2,7 +2,7 @@ package import KVWire
 
 /// Receives a client's events, for metrics. It is called often, on any thread.
 package protocol ClientObserver: Sendable {
-    /// A request is about to leave for a node: the first of a call, or one more.
+    /// Called before each request to a node, including retries and hedged reads.
     func asked(_ node: String, _ method: Method)
     func answered(_ node: String, _ method: Method, microseconds: UInt64)
     func failed(_ node: String, _ error: RPCError)
@@ -10,7 +10,7 @@ package protocol ClientObserver: Sendable {
     func hedged()
     /// The second replica of a hedged read answered first.
     func hedgeWon()
-    /// The node is ejected from reads, or its ejection ends.
+    /// Called when a failing node is ejected, so that reads avoid it. `returned` reports the end of the ejection.
     func ejected(_ node: String)
     func returned(_ node: String)
     /// A call wanted to retry.

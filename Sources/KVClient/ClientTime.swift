@@ -1,15 +1,15 @@
-/// The time as the client sees it: passed in, so that the same code runs on a simulated clock.
+/// The client's clocks and timers. They are injected, so that the same code can run on a simulated clock.
 package protocol ClientTime: Sendable {
-    /// Microseconds of a clock that never goes back; its zero means nothing. For latencies, deadlines and waits.
+    /// The monotonic time in microseconds, from an arbitrary origin. It is used for latencies, deadlines and waits.
     var monotonicMicroseconds: UInt64 { get }
-    /// Milliseconds since 1970, as far as this machine knows. For call ids.
+    /// The wall-clock time in milliseconds since 1970. It is used for the timestamps of call ids.
     var wallMilliseconds: UInt64 { get }
-    /// Calls `body` once, no sooner than after so many milliseconds, and never before this returns.
-    /// - Returns: what cancels it; it does nothing once `body` was called.
+    /// Calls `body` once, after at least the given delay, and never before this method returns.
+    /// - Returns: a closure that cancels the timer, unless it has already fired.
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) -> @Sendable () -> Void
 }
 
 extension ClientTime {
-    /// Of the same clock as `monotonicMicroseconds`.
+    /// `monotonicMicroseconds`, converted to milliseconds.
     package var monotonicMilliseconds: UInt64 { monotonicMicroseconds / 1000 }
 }

@@ -3,7 +3,7 @@ package import KVWire
 internal import Synchronization
 
 extension ClusterClient {
-    /// Asks one node, whatever the shard map says: no routing, no other node, no retry.
+    /// Sends a request to one specific node, without routing, failover or retries.
     package func send<Request: RequestMessage>(
         _ request: Request,
         to node: String,
@@ -22,7 +22,7 @@ extension ClusterClient {
         }
     }
 
-    /// Asks a shard's primary, and then its other members, until one answers. The request must be safe to repeat.
+    /// Asks a shard's primary, and then its other members, until one answers. The request must be idempotent.
     package func send<Request: RequestMessage>(
         _ request: Request,
         toShard shard: Int,
@@ -34,7 +34,7 @@ extension ClusterClient {
         return try await end(of: RunningCall(plan, client: self) { self.routing.withLock { $0.route(of: shard) } })
     }
 
-    /// The map in force, fetched if there is none yet.
+    /// Returns the current shard map, fetching it first if the client has none.
     package func fetchedMap(timeoutMilliseconds: UInt64) async throws(CallFailure) -> ShardMap {
         if shardMap == nil {
             let plan = MapWait(deadline: saturatingSum(time.monotonicMilliseconds, timeoutMilliseconds))
@@ -45,7 +45,7 @@ extension ClusterClient {
     }
 }
 
-/// For a caller that needs the shard map, and asks nothing.
+/// A plan that sends no request. It succeeds as soon as the client has a shard map.
 private struct MapWait: CallPlan {
     typealias Request = GetShardMapRequest
 

@@ -6,7 +6,7 @@ extension ClusterClient {
     /// - Parameters:
     ///   - isHedged: ask a second replica while the first takes unusually long.
     ///   - completion: is called once, on any thread, perhaps before this returns.
-    /// - Returns: what cancels the call.
+    /// - Returns: a closure that cancels the call.
     @discardableResult
     package func get(
         _ request: GetRequest,
@@ -31,7 +31,8 @@ extension ClusterClient {
         }
     }
 
-    /// The same for a task. The usual read waits for one answer, and for nothing else.
+    /// The async form of `get`. It sends the first request directly, and creates a `RunningCall` only if that request
+    /// fails or is slow, or there is no shard map yet.
     package func get(
         _ request: GetRequest,
         isHedged: Bool = false,
@@ -76,19 +77,19 @@ extension ClusterClient {
         return response
     }
 
-    /// A read was answered: hedged ones show how long to wait with the second request.
+    /// Records the latency of a successful hedged read, from which the hedging delay is estimated.
     @inline(__always)
     private func observe(_ read: Read) {
         if read.isHedged { hedging.observe(time.monotonicMicroseconds - read.began) }
     }
 
-    /// What a read's plan is made of.
+    /// The parameters from which a `ReadPlan` is built.
     private struct Read {
         let request: GetRequest
         let isHedged: Bool
-        /// In microseconds.
+        /// When the read began, in microseconds.
         let began: UInt64
-        /// In milliseconds.
+        /// When the read times out, in milliseconds.
         let deadline: UInt64
 
         init(_ request: GetRequest, isHedged: Bool, _ timeoutMilliseconds: UInt64, began: UInt64) {
@@ -126,15 +127,15 @@ extension ClusterClient {
         return read.isHedged ? min(lateAfter, hedging.delayMilliseconds) : lateAfter
     }
 
-    /// The replica that a read asks first. One that is due to be tried again counts as well, for one read.
-    /// - Parameter now: in microseconds.
+    /// Chooses the replica that a read asks first. An ejected node that is due for a probe is a candidate for one read.
+    /// - Parameter now: the current time, in microseconds.
     private func firstNode(_ route: Route, now: UInt64) -> NodeState {
         let nodes = nodes.split(route.nodes, now: now)?.well ?? route.nodes
         return nodes[balancer.first(of: nodes, route: route, now: now)]
     }
 
-    /// A route's nodes in the order to ask them: those that are left out come last.
-    /// - Parameter first: the one to begin with, if it is of the route; nil = as it falls to a new read.
+    /// Returns the route's nodes in the order in which to ask them. Nodes that were ejected for failing come last.
+    /// - Parameter first: the node to begin with. If it is nil or not part of the route, the balancer chooses.
     func order(_ route: Route, first: NodeState? = nil) -> [String] {
         let first = route.nodes.first { $0 === first } ?? firstNode(route, now: time.monotonicMicroseconds)
         let start = route.nodes.firstIndex { $0 === first }!

@@ -5,9 +5,9 @@ internal import Synchronization
 extension ClusterClient {
     /// Reads one page of a scan.
     /// - Parameters:
-    ///   - shard: `nextShard` of the page before. Its primary is asked first.
+    ///   - shard: the `nextShard` of the previous page. That shard's primary is asked first.
     ///   - completion: is called once, on any thread, perhaps before this returns.
-    /// - Returns: what cancels the call.
+    /// - Returns: a closure that cancels the call.
     @discardableResult
     package func scan(
         _ request: ScanRequest,
@@ -20,7 +20,7 @@ extension ClusterClient {
         return call.cancel
     }
 
-    /// The same for a task.
+    /// The async form of `scan`.
     package func scan(
         _ request: ScanRequest,
         shard: Int = 1,
@@ -29,11 +29,11 @@ extension ClusterClient {
         try await end(of: call(request, shard: shard, timeoutMilliseconds))
     }
 
-    /// Waits for the changes after a cursor, at a member of the key's shard if one answers.
+    /// Waits for the changes after the request's cursor. It prefers the replicas of the key's shard.
     /// - Parameters:
     ///   - timeoutMilliseconds: counts from the end of the request's wait.
     ///   - completion: is called once, on any thread, perhaps before this returns.
-    /// - Returns: what cancels the call.
+    /// - Returns: a closure that cancels the call.
     @discardableResult
     package func watch(
         _ request: WatchRequest,
@@ -45,7 +45,7 @@ extension ClusterClient {
         return call.cancel
     }
 
-    /// The same for a task.
+    /// The async form of `watch`.
     package func watch(_ request: WatchRequest, timeoutMilliseconds: UInt64) async throws(CallFailure) -> WatchResponse
     {
         try await end(of: call(request, timeoutMilliseconds))

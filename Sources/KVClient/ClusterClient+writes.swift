@@ -3,12 +3,12 @@ package import KVWire
 internal import Synchronization
 
 extension ClusterClient {
-    /// Brings a write to all replicas of its key.
+    /// Executes a write on the replicas of its key, with retries that take effect at most once.
     /// - Parameters:
-    ///   - request: without a call id.
+    ///   - request: the write. Its call id must be unset, because the client assigns it.
     ///   - timeoutMilliseconds: for a Lock, it counts from the end of the request's wait.
     ///   - completion: is called once, on any thread, perhaps before this returns.
-    /// - Returns: what cancels the call.
+    /// - Returns: a closure that cancels the call.
     @discardableResult
     package func write<Request: MutationRequest>(
         _ request: Request,
@@ -28,7 +28,8 @@ extension ClusterClient {
         }
     }
 
-    /// The same for a task. The usual write waits for one answer, and for nothing else.
+    /// The async form of `write`. It usually sends the first request directly, and creates a `RunningCall` only if that
+    /// request fails or is slow.
     package func write<Request: MutationRequest>(
         _ request: Request,
         timeoutMilliseconds: UInt64
@@ -73,21 +74,21 @@ extension ClusterClient {
         return try await end(of: call(request, timeoutMilliseconds, replicates: false, began: now / 1000, opening))
     }
 
-    /// Checks and counts a new write.
-    /// - Returns: its route; nil = there is no shard map yet.
+    /// Validates a new write, and counts it towards the retry budget.
+    /// - Returns: the write's route, or nil if there is no shard map yet.
     private func admit(_ request: some MutationRequest, replicates: Bool) throws(CallFailure) -> Route? {
         try Self.check(key: request.key)
         retryBudget.count()
         guard let route = try route(of: request.key) else { return nil }
         if !route.isConfirmed, replicates { askForRouting(along: route) }
-        // Writes also succeed without a view, but not by the shortest way.
+        // Fetch the shard's view (its current replicas). Without it writes succeed too, but need extra hops.
         if !route.hasView, replicates || route.nodes[0].isSilent {
             refreshView(of: route.shard, from: route.nodes[Int(route.nextTurn() % UInt64(route.nodes.count))].name)
         }
         return route
     }
 
-    /// - Parameter began: in milliseconds.
+    /// - Parameter began: when the write began, in milliseconds.
     private func call<Request: MutationRequest>(
         _ request: Request,
         _ timeoutMilliseconds: UInt64,

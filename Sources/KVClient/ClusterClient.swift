@@ -2,18 +2,18 @@ package import KVSharding
 package import KVWire
 internal import Synchronization
 
-/// Gets, sets and deletes keys of a cluster: finds the replicas of a key, balances reads, brings writes to the primary,
-/// and goes on elsewhere where a node fails.
+/// Executes calls against a cluster. It finds a key's replicas, balances reads, sends writes to the primary, and fails
+/// over to other nodes.
 ///
-/// Generic over what it does not own, so that the same code runs over sockets and over a simulated network. The calls
-/// with a completion need no task, and with a simulated sender and time they run in one thread.
+/// The transport and the clock are generic parameters, so the same code runs over sockets and over a simulated network.
+/// The methods with a completion handler need no task, so a simulation can run them on one thread.
 package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Sendable {
     package let sender: Sender
     package let time: Time
     package let nodes: NodeTable
     package let retryBudget: SharedRetryBudget
     let calls: CallIDs
-    /// Nil = it is not a replicating client.
+    /// Decides which Sets go to all replicas at once. It is nil unless the client was created with `replicatesSets`.
     let replicatedSets: ReplicatedSets?
     let balancer: any Balancer
     let attemptMilliseconds: UInt64
@@ -29,16 +29,16 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     #endif
 
     /// - Parameters:
-    ///   - map: nil = to be fetched from one of the `seeds`, when it is first needed.
-    ///   - epoch: the map's; 0 = unknown.
-    ///   - seeds: names under which the sender reaches servers before there is a map.
-    ///   - nodes: where the nodes' conditions are kept.
+    ///   - map: the shard map, or nil to fetch it from one of the `seeds` on first use.
+    ///   - epoch: the map's version number, or 0 if it is unknown.
+    ///   - seeds: the bootstrap servers to ask for the map, by the names that the sender knows.
+    ///   - nodes: the table that tracks each node's health and latency.
     ///   - attemptMilliseconds: how long a call waits for one node before it looks for another one.
     ///   - hedgeMilliseconds: the longest that a hedged read waits before it asks a second replica.
-    ///   - limitsRetries: false = without the budget, to show what it is for.
+    ///   - limitsRetries: pass false to disable the retry budget, in order to measure its effect.
     ///   - replicatesSets: send a Set to all replicas at once, where the protocol allows it (S10).
     ///   - reportDurable: is called once if a replicating client cannot replicate a Set because it is durable.
-    ///   - observer: is told what happens.
+    ///   - observer: receives events for metrics.
     package init(
         map: ShardMap?,
         epoch: UInt64 = 0,
@@ -70,14 +70,14 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
         self.attemptMilliseconds = attemptMilliseconds
     }
 
-    /// Nil = it was not fetched yet.
+    /// The current shard map, or nil if it has not been fetched yet.
     package var shardMap: ShardMap? { routing.withLock { $0.map } }
 
-    /// The map's epoch; 0 = unknown, nil = there is no map.
+    /// The shard map's version number. It is 0 if unknown, and nil if there is no map.
     package var mapEpoch: UInt64? { routing.withLock { $0.map == nil ? nil : $0.epoch } }
 
-    /// The next attempt of every call is routed by `map`, where no view is known.
-    /// - Parameter epoch: the map's; 0 = unknown.
+    /// Switches to a new shard map. Later attempts use it for shards whose current replicas no server has reported.
+    /// - Parameter epoch: the map's version number, or 0 if it is unknown.
     package func follow(_ map: ShardMap, epoch: UInt64 = 0) {
         sender.follow(map)
         for seed in mapFetch.seeds {
@@ -92,7 +92,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
         nodes.keep { name in map.nodes[name] != nil || members.contains { $0.node == name } }
     }
 
-    /// The replicas of a key, at least one; nil = there is no shard map yet.
+    /// Returns the route to a key's replicas, which has at least one node, or nil if there is no shard map yet.
     @inline(__always)
     package func route(of key: [UInt8]) throws(CallFailure) -> Route? {
         let route = routing.withLock { $0.route(ofKey: key) }
@@ -104,12 +104,12 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
 
     package func view(of shard: Int) -> View? { routing.withLock { $0.view(of: shard) } }
 
-    /// - Parameter now: in milliseconds.
+    /// - Parameter now: the current time, in milliseconds.
     func context(_ route: Route, now: UInt64) -> CallContext {
         CallContext(now: now, route: route, random: random, mayRetry: mayRetry)
     }
 
-    /// Takes one request beyond those that callers asked for.
+    /// Takes one retry or hedged request from the retry budget. Returns false if the budget is exhausted.
     private func mayRetry() -> Bool {
         let now = time.monotonicMicroseconds
         let isAllowed = retryBudget.take(now: now)
@@ -117,7 +117,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
         return isAllowed
     }
 
-    /// Waits for a call's end; cancels it with the task.
+    /// Starts a call and awaits its result. Cancelling the task cancels the call.
     func end<Plan: CallPlan>(of call: RunningCall<Plan, Sender, Time>) async throws(CallFailure) -> Plan.Output {
         let outcome = await withTaskCancellationHandler {
             await withUnsafeContinuation { continuation in call.start { continuation.resume(returning: $0) } }

@@ -1,18 +1,19 @@
 package import KVSharding
 package import KVWire
 
-/// What the client asks of its transport. `start` is enough; `send` and `attempt` are for callers that are tasks.
+/// The transport that the client needs. `start` is enough to send requests; `send` and `attempt` serve async callers.
 ///
-/// An error made by the transport has the reason `indeterminate` if the request had left for the node, so that it may
-/// have been executed; without it, the request was certainly not.
+/// A transport error has the reason `indeterminate` if the request was already sent, and so may have been executed. Any
+/// other transport error means that the request was not executed.
 package protocol ClusterSender: RequestSender {
-    /// Where to find the nodes of a new map. What `learn` said before is forgotten.
+    /// Replaces all node addresses with those of a new shard map, including the addresses added by `learn`.
     func follow(_ map: ShardMap)
 
-    /// Where to find a node that the shard map may not list: a member of a view. The shard map's own addresses win.
+    /// Adds the address of a replica that the shard map may not list. Addresses in the shard map take precedence.
     func learn(_ member: View.Member)
 
-    /// `send`, which returns `late` if no answer has come in the given time. May do so at once.
+    /// Like `send`, but returns `late` if no response arrives within `lateAfterMilliseconds`. An implementation may
+    /// return `late` immediately.
     func attempt<Request: RequestMessage>(
         _ request: Request,
         to node: String,

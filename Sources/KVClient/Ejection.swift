@@ -1,22 +1,22 @@
-/// Whether a node is left out of reads because it does not answer, or answers with errors. No I/O; times are in
-/// milliseconds of one clock.
+/// A circuit breaker that excludes ("ejects") a node from reads while it is unresponsive or returns errors. Times are
+/// in milliseconds of one clock.
 ///
 /// ```
 /// well ──no answer, errors in a row, or an outlier──▶ ejected ──time over──▶ probed ──answer──▶ well
 ///                                                        ▲                     │
 ///                                                        └──longer───no answer─┘
 /// ```
-/// A probe is one read that asks the node in its normal place; while it is under way the others go on leaving it out.
+/// A probe is a single read that may use the ejected node. Other reads avoid the node while the probe is in flight.
 package struct Ejection {
     package static let firstMilliseconds: UInt64 = 1000
     package static let longestMilliseconds: UInt64 = 30_000
-    /// How long the others wait for the outcome of a probe.
+    /// How long other reads keep avoiding the node after a probe has started.
     package static let probeMilliseconds: UInt64 = 500
     /// This many errors in a row eject a node. A single request without an answer also does.
     package static let errorsInARow = 5
 
     package private(set) var isEjected = false
-    /// When it may be tried next.
+    /// When the ejected node may next be probed.
     package private(set) var until: UInt64 = 0
     private var errors = 0
     /// The number of ejections in a row. It is reset when the node has been healthy for as long as the longest
@@ -33,7 +33,7 @@ package struct Ejection {
         wellSince = now
     }
 
-    /// - Parameter isSilence: it did not answer at all.
+    /// - Parameter isSilence: whether the node did not respond at all, as opposed to returning an error.
     package mutating func failed(isSilence: Bool, now: UInt64) {
         errors += 1
         if isSilence || errors >= Self.errorsInARow { eject(now: now) }
@@ -52,7 +52,7 @@ package struct Ejection {
 
     private var isProbed = false
 
-    /// Whether a read may ask it in its normal place; a read that may is the probe.
+    /// Returns whether a read may use the node. If the node is ejected, an admitted read becomes the probe.
     package mutating func admit(now: UInt64) -> Bool {
         if !isEjected { return true }
         guard now >= until else { return false }

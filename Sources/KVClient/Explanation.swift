@@ -7,20 +7,20 @@ package struct Explanation {
     package struct Replica {
         package let node: String
         package let isOfMap: Bool
-        /// 0 = not asked yet.
+        /// The node's average latency, or 0 if the client has not asked it yet.
         package let latencyMicroseconds: Double
         package let inFlight: Int
         package let load: Int
         /// The cost that the balancer compares.
         package let cost: Double
-        /// For so many milliseconds reads leave the node out; nil = they do not.
+        /// How much longer reads avoid the node, or nil if it is not ejected.
         package let ejectedMilliseconds: UInt64?
     }
 
     package let hash: UInt32
     package let shard: Int
     package let mapMembers: [String]
-    /// The newest that a server told; nil = none yet, so that the map counts.
+    /// The shard's current replicas as last reported by a server, or nil if only the shard map is known.
     package let view: View?
     package let replicas: [Replica]
     /// The nodes that a read would ask, in this order.

@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// When hedged reads ask a second replica: after what 95 of 100 reads take, and never later than a given time.
+/// Estimates how long a hedged read waits before it asks a second replica: the 95th percentile of read latency, up to a
+/// configured maximum.
 final class Hedging: Sendable {
     private let longestMilliseconds: UInt64
     private let quantile = Atomic<UInt64>(0)
@@ -13,14 +14,14 @@ final class Hedging: Sendable {
         return seen == 0 ? longestMilliseconds : max(1, min((seen + 999) / 1000, longestMilliseconds))
     }
 
-    /// A read took so long.
+    /// Records the latency of one read.
     func observe(_ microseconds: UInt64) {
         let seen = quantile.load(ordering: .relaxed)
         quantile.store(Self.next(seen, microseconds), ordering: .relaxed)
     }
 
-    /// Moves an estimate of the 95th percentile towards it: up as often as a value is above it, in steps 19 times as
-    /// long as those down.
+    /// Updates a running estimate of the 95th percentile with one sample. Steps up are 19 times as large as steps down,
+    /// so the estimate settles where 1 sample in 20 is above it.
     static func next(_ estimate: UInt64, _ value: UInt64) -> UInt64 {
         if estimate == 0 { return max(1, value) }
         let step = max(1, estimate / 512)

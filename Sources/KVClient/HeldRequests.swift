@@ -1,10 +1,10 @@
 internal import KVWire
 internal import Synchronization
 
-/// A request that a server may hold, unanswered, until something happens.
+/// A long poll: a request that a server may hold, unanswered, until an event occurs.
 protocol HeldRequest: RequestMessage {
     var waitMilliseconds: Int { get set }
-    /// The longest that a server holds it; 0 = it is answered at once.
+    /// The longest time for which a server holds the request, or 0 if it answers immediately.
     var holdMilliseconds: UInt64 { get }
 }
 
@@ -20,10 +20,10 @@ extension WatchRequest: HeldRequest {
 
 /// The time for which servers may hold the requests of one call. All attempts share it.
 package struct Hold: Sendable {
-    /// In milliseconds.
+    /// When the hold ends, in milliseconds.
     let end: UInt64
 
-    /// Nil = the request is answered at once.
+    /// Returns nil if the request is not a long poll.
     init?<Request: RequestMessage>(_ request: Request, now: UInt64) {
         guard Request.method == .lock || Request.method == .watch,
             let milliseconds = (request as? any HeldRequest)?.holdMilliseconds, milliseconds > 0
@@ -39,7 +39,8 @@ package struct Hold: Sendable {
     }
 }
 
-/// The requests that nodes hold, by node. Their silence says nothing about a node, so the client probes the node.
+/// The outstanding long polls of each node. A missing response does not show whether the node is alive, so the client
+/// probes these nodes separately.
 final class HeldRequests: Sendable {
     struct Request {
         let shard: Int
@@ -55,7 +56,7 @@ final class HeldRequests: Sendable {
 
     private let state = Mutex(State())
 
-    /// - Returns: the place to leave, and whether the caller is to begin the probes.
+    /// - Returns: a handle for `leave`, and whether the caller must start probing the node.
     func join(_ node: String, _ request: Request) -> (place: Int, begins: Bool) {
         state.withLock { state in
             let begins = state.requests[node] == nil
@@ -72,7 +73,7 @@ final class HeldRequests: Sendable {
         state.withLock { $0.requests[node] ?? [:] }.sorted { $0.key < $1.key }.map(\.value)
     }
 
-    /// The shard of the node's oldest request. Nil = it has none, and the probes end.
+    /// Returns the shard of the node's oldest request. If there is no request, it returns nil and probing stops.
     func shardToProbe(at node: String) -> Int? {
         state.withLock { state in
             if let oldest = state.requests[node]?.min(by: { $0.key < $1.key }) { return oldest.value.shard }
@@ -87,7 +88,7 @@ extension ClusterClient {
     private var probeMilliseconds: UInt64 { 3 * attemptMilliseconds }
 
     /// Sends a request that the node may hold. It fails early if the node answers no probe.
-    /// - Returns: what cancels it.
+    /// - Returns: a closure that cancels it.
     func startHeld<Request: RequestMessage>(
         _ request: Request,
         to node: NodeState,

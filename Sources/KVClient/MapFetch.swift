@@ -2,8 +2,7 @@ internal import KVSharding
 internal import KVWire
 internal import Synchronization
 
-/// The fetch of the shard map that all calls of a client share. For a client that has no file; without seeds nothing is
-/// ever fetched.
+/// Lets all calls of a client share one fetch of the shard map. Only a client with seeds fetches the map.
 final class MapFetch: Sendable {
     typealias Waiter = @Sendable (CallFailure?) -> Void
 
@@ -13,13 +12,13 @@ final class MapFetch: Sendable {
         var waiting: [Int: Waiter] = [:]
     }
 
-    /// Names under which servers are reached before there is a map.
+    /// The bootstrap servers, which can be reached before there is a map.
     let seeds: [String]
     private let state = Mutex(State())
 
     init(seeds: [String]) { self.seeds = seeds }
 
-    /// - Returns: whether the caller is to fetch the map, and to say when that has `ended`.
+    /// - Returns: true if no fetch was running. The caller must then fetch the map and call `ended`.
     func begin() -> Bool {
         state.withLock { state in
             defer { state.isRunning = true }
@@ -27,7 +26,7 @@ final class MapFetch: Sendable {
         }
     }
 
-    /// - Returns: the place to leave.
+    /// - Returns: a handle for `leave`.
     func wait(_ waiter: @escaping Waiter) -> Int {
         state.withLock { state in
             state.lastPlace += 1
@@ -48,25 +47,25 @@ final class MapFetch: Sendable {
 }
 
 extension ClusterClient {
-    /// The longest that servers are asked for the map; callers wait no longer than their own deadlines.
+    /// The timeout of a fetch. Each waiting call still fails at its own deadline.
     private static var fetchMilliseconds: UInt64 { 10_000 }
 
-    /// Calls back once there is a map, or with why there is none.
-    /// - Returns: what ends the wait.
+    /// Calls `completion` with nil when the shard map has arrived, or with the failure of the fetch.
+    /// - Returns: a closure that cancels the wait.
     func awaitMap(_ completion: @escaping MapFetch.Waiter) -> @Sendable () -> Void {
         let place = mapFetch.wait(completion)
         if mapFetch.begin() { fetchMap() }
         return { self.mapFetch.leave(place) }
     }
 
-    /// A server has told an epoch above the map's: fetches the map anew, once for all who notice, after a short random
-    /// wait, so that many clients do not ask one server at the same moment.
+    /// Refetches the shard map if a server reports a newer version (epoch) of it. A short random delay keeps many
+    /// clients from asking at the same moment.
     package func noticeEpoch(_ epoch: UInt64) {
         guard !mapFetch.seeds.isEmpty, let known = mapEpoch, epoch > known, mapFetch.begin() else { return }
         _ = time.after(milliseconds: UInt64(random.fraction * 100)) { self.fetchMap() }
     }
 
-    /// Fetches the map anew if a view shows that a node has moved, as it may in a planned cluster.
+    /// Refetches the shard map if a server's list of replicas shows that a node's address has changed.
     func noticeAddresses(in view: View) {
         guard !mapFetch.seeds.isEmpty, let map = shardMap, let epoch = mapEpoch else { return }
         let hasMoved = view.members.contains { member in
@@ -75,9 +74,10 @@ extension ClusterClient {
         if hasMoved { noticeEpoch(epoch + 1) }
     }
 
-    /// S10: asks a node how it finds a key's shard, unless that is known or was asked a moment ago. No call waits.
+    /// Asks a node in the background how the servers map keys to shards, unless that is known or was just asked. The
+    /// client may replicate Sets itself only if it uses the same mapping (rule S10).
     func askForRouting(along route: Route) {
-        // No shard has the number 0.
+        // Rate-limit these requests under the shard number 0, which no real shard has.
         guard routing.withLock({ $0.ofServers == nil }),
             viewSearch.mayRefresh(0, now: time.monotonicMilliseconds, interval: attemptMilliseconds)
         else { return }
@@ -94,7 +94,7 @@ extension ClusterClient {
 
     func confirm(by serversMap: ShardMap) { routing.withLock { $0.confirm(by: serversMap) } }
 
-    /// From the first server that answers.
+    /// Fetches the shard map from the first server that answers.
     private func fetchMap() {
         let known = shardMap?.nodeNames ?? []
         let servers = random.turned(known) + random.turned(mapFetch.seeds)

@@ -4,7 +4,7 @@ internal import Synchronization
 /// A client's statistics of one node: latency, requests in flight, and ejection. All callers share it. The fields that
 /// every call uses are atomic, and may be slightly out of date.
 package final class NodeState: Sendable {
-    /// A node that is new, or back, is given its full share only after this long.
+    /// The length of the slow start, during which a new or recovered node ramps up to its full share of reads.
     package static let slowStartMicroseconds: UInt64 = 5_000_000
     /// The factor on the node's cost at the beginning of a slow start.
     private static let slowStartFactor = 8.0
@@ -12,22 +12,22 @@ package final class NodeState: Sendable {
     private static let unknownMicroseconds = 1_000_000_000.0
 
     package let name: String
-    /// Requests under way in the lower half, finished ones in the upper.
+    /// Two counters: requests in flight in the lower 32 bits, and finished requests in the upper 32 bits.
     private let counts = Atomic<UInt64>(0)
     private let failures = Atomic<UInt64>(0)
     private let peak = Atomic<UInt64>(0)
     private let peakAt = Atomic<UInt64>(0)
     private let reportedLoad = Atomic<UInt32>(0)
-    /// When the slow start is over, in microseconds; 0 = no answer yet.
+    /// When the slow start ends, in microseconds, or 0 if the node has never answered.
     private let warmAt = Atomic<UInt64>(0)
     /// A copy of `ejection.isEjected` that needs no lock.
     private let isOut = Atomic(false)
     private let ejection = Mutex(Ejection())
-    /// How often responses came in.
+    /// Counts the node's signs of life. It grows whenever responses arrive.
     private let signs = Atomic<UInt64>(0)
-    /// What `signs` was when the node was last found silent.
+    /// The value of `signs` when the node was last found unresponsive.
     private let signsAtSilence = Atomic(UInt64.max)
-    /// Since when a request has waited without a sign, in microseconds, and how many signs there were before.
+    /// The start of the node's current silence, in microseconds, and the value of `signs` at that time.
     private let silence = Mutex<(since: UInt64, signs: UInt64?)>((0, nil))
 
     package init(_ name: String) { self.name = name }
@@ -48,7 +48,7 @@ package final class NodeState: Sendable {
         )
     }
 
-    /// How long a request would take, roughly, and times two where a second one is under way: the lower the better.
+    /// The load balancer's cost of this node: its latency multiplied by its queue length. Lower is better.
     package func cost(now: UInt64) -> Double {
         let average = average
         let weight = average.weight(now: now)
@@ -67,8 +67,8 @@ package final class NodeState: Sendable {
 
     package func began() { counts.add(1, ordering: .relaxed) }
 
-    /// It was answered, well or with an error that is not the node's fault.
-    /// - Parameter began: when it left, in microseconds.
+    /// Records that the node has answered a request, successfully or with an error that is not its fault.
+    /// - Parameter began: when the request was sent, in microseconds.
     package func answered(began: UInt64, now: UInt64) {
         counts.add(1 << 32 - 1, ordering: .relaxed)
         if warmAt.load(ordering: .relaxed) == 0 { warm(now: now) }
@@ -76,7 +76,7 @@ package final class NodeState: Sendable {
     }
 
     /// The request failed or was abandoned.
-    /// - Parameter waited: a lower bound of the node's latency, in microseconds. Nil = unknown.
+    /// - Parameter waited: a lower bound of the node's latency in microseconds, or nil if there is none.
     package func ended(waited: UInt64?, now: UInt64) {
         counts.add(1 << 32 - 1, ordering: .relaxed)
         if let waited { observe(waited, now: now) }
@@ -84,18 +84,18 @@ package final class NodeState: Sendable {
 
     package func countFailure() { failures.add(1, ordering: .relaxed) }
 
-    /// Responses came in, whether or not anybody waits for them still.
+    /// Records the load that the node reported in a response, even one for which no caller is waiting any more.
     package func report(load: UInt16) {
         reportedLoad.store(UInt32(load), ordering: .relaxed)
         heard()
     }
 
-    /// The node has sent something.
+    /// Records a sign of life from the node.
     func heard() { signs.add(1, ordering: .relaxed) }
 
     func foundSilent() { signsAtSilence.store(signCount, ordering: .relaxed) }
 
-    /// It is ejected because it did not answer, and has sent nothing since.
+    /// Whether the node is ejected because it did not answer, and has sent nothing since.
     var isSilent: Bool { isEjected && signsAtSilence.load(ordering: .relaxed) == signCount }
 
     /// How often the node has sent something.
@@ -103,8 +103,8 @@ package final class NodeState: Sendable {
 
     /// For how long the node has had a request to answer, and has not sent anything, in microseconds.
     /// - Parameters:
-    ///   - sent: when a request left that is not answered.
-    ///   - before: `signCount` of then.
+    ///   - sent: when the unanswered request was sent.
+    ///   - before: the value of `signCount` at that time.
     func silence(sent: UInt64, signCount before: UInt64, now: UInt64) -> UInt64 {
         let signs = signCount
         return silence.withLock { silence in
@@ -113,7 +113,7 @@ package final class NodeState: Sendable {
         }
     }
 
-    /// The latency of an ejected node's probe is not typical, so the earlier latency stays.
+    /// Adds a latency sample. Samples of an ejected node are not typical, and are ignored.
     private func observe(_ latency: UInt64, now: UInt64) {
         if isEjected { return }
         var average = average

@@ -1,17 +1,18 @@
 internal import KVWire
 internal import Synchronization
 
-/// The nodes that a client uses. A healthy node costs a read one atomic load.
+/// Tracks the health of a client's nodes, and ejects failing ones so that reads avoid them. While all nodes are
+/// healthy, the check costs a read one atomic load.
 package final class NodeTable: Sendable {
-    /// How many requests a node must have finished before its success rate says something.
+    /// How many requests a node must have finished before its success rate is meaningful.
     private static let fewestRequests: UInt64 = 20
-    /// A node whose success rate is so far below the others' is an outlier.
+    /// A node is an outlier if its success rate is more than this far below the average of the other nodes.
     package static let outlierDistance = 0.3
     private static let windowMilliseconds: UInt64 = 5000
 
     private struct State {
         var nodes: [String: NodeState] = [:]
-        /// When the window of the success rates began, and what was counted then.
+        /// The start of the window over which success rates are measured, and each node's counters at that time.
         var windowBegin: UInt64 = 0
         var counted: [String: (finished: UInt64, failed: UInt64)] = [:]
     }
@@ -34,32 +35,32 @@ package final class NodeTable: Sendable {
 
     package var all: [NodeState] { state.withLock { Array($0.nodes.values) } }
 
-    /// Forgets nodes that are of no use any more.
+    /// Removes the nodes for which `isUsed` returns false.
     package func keep(_ isUsed: (String) -> Bool) {
         let gone = state.withLock { state in
             let gone = state.nodes.filter { !isUsed($0.key) }
             for name in gone.keys { state.nodes[name] = nil }
             return gone.values
         }
-        // They count as ejected no longer.
+        // Removed nodes must no longer count in `ejectedCount`.
         for node in gone where node.isEjected { change(node, now: 0) { $0.answered(now: 0) } }
     }
 
     package func isEjected(_ name: String) -> Bool { state.withLock { $0.nodes[name]?.isEjected ?? false } }
 
-    /// The node answered. Costs a load unless it was ejected.
+    /// Ends the ejection of a node that has answered. For a healthy node this costs one atomic load.
     package func answered(_ node: NodeState, now: UInt64) {
         guard node.isEjected else { return }
         change(node, now: now) { $0.answered(now: now / 1000) }
     }
 
-    /// See `answered(_:now:)` for a node that is at hand.
+    /// Looks a node up by name, and ends its ejection because it has answered.
     func answered(_ name: String, now: UInt64) {
         guard ejectedCount.load(ordering: .relaxed) > 0 else { return }
         answered(state(of: name), now: now)
     }
 
-    /// A request to the node failed by its fault.
+    /// Records a failure that was the node's fault, and ejects the node if necessary.
     package func failed(_ node: NodeState, isSilence: Bool, now: UInt64) {
         node.countFailure()
         if isSilence { node.foundSilent() }
@@ -98,7 +99,8 @@ package final class NodeTable: Sendable {
     }
 
     /// Splits `nodes` into usable and ejected ones. A node that is due for a probe counts as usable, once. At most half
-    /// are ejected: those whose ejections end soonest stay usable. Nil = all are healthy, the usual case.
+    /// are ejected: those whose ejections end soonest stay usable. Returns nil in the usual case that all nodes are
+    /// usable.
     package func split(_ nodes: [NodeState], now: UInt64) -> (well: [NodeState], ejected: [NodeState])? {
         guard ejectedCount.load(ordering: .relaxed) > 0 else { return nil }
         var (well, ejected) = ([NodeState](), [NodeState]())

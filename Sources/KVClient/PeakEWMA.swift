@@ -1,8 +1,8 @@
 /// An average of latencies that rises at once and falls slowly. It also decays without new samples, so that an unused
 /// node is tried again. Times are in microseconds.
 package struct PeakEWMA {
-    /// After this long without a latency, three eighths are left: a stall of a moment is forgotten within a second or
-    /// two.
+    /// The time constant of the decay. After this time without a sample about 37 % of the value remains, so a brief
+    /// stall is forgotten within a second or two.
     package static let decayMicroseconds = 250_000.0
 
     private(set) var peak: Double
@@ -13,7 +13,7 @@ package struct PeakEWMA {
         self.updatedAt = updatedAt
     }
 
-    /// 0 = there is none yet.
+    /// The decayed average, or 0 if there has been no sample.
     package func value(now: UInt64) -> Double { peak * weight(now: now) }
 
     package mutating func observe(_ latency: Double, now: UInt64) {
@@ -23,7 +23,7 @@ package struct PeakEWMA {
         updatedAt = max(updatedAt, now)
     }
 
-    /// What is left by now of what was seen last: the exponential decay, by the first terms of its series.
+    /// The factor by which the average has decayed since the last sample: exp(-age), approximated by a Taylor series.
     func weight(now: UInt64) -> Double {
         let age = Double(now - min(now, updatedAt)) / Self.decayMicroseconds
         return 1 / (1 + age * (1 + age / 2 * (1 + age / 3 * (1 + age / 4))))

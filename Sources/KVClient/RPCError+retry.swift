@@ -10,7 +10,7 @@ extension RPCError {
         }
     }
 
-    /// The shard is served elsewhere, or will be in a moment: what is asked next is no retry.
+    /// Whether another node serves the shard, or soon will. Following a redirect does not count as a retry.
     var isRedirect: Bool {
         switch reason {
         case .notReady, .notHosted, .wrongView: true
@@ -32,17 +32,17 @@ extension RPCError {
     /// The node may have executed the request all the same.
     var mayHaveExecuted: Bool { reason == .indeterminate }
 
-    /// It certainly did not leave for the node, so that another attempt adds no load.
+    /// Whether the request is known not to have been sent, so that a retry adds no load.
     var isUnsent: Bool { code == .unavailable && !mayHaveExecuted && reason != .overloaded }
 
     static let noAnswer = RPCError(.deadlineExceeded, "no answer in time")
     static let cancelled = RPCError(.cancelled, "the call was cancelled")
 }
 
-/// How long to wait before the next try.
+/// The backoff before a retry.
 enum RetryWait {
-    /// As long as the server asks for, and up to a quarter more; else a random part of 10 ms, 20 ms, 40 ms … up to 160
-    /// ms.
+    /// Returns the delay that the server asked for, plus up to 25 % of jitter. Otherwise it is an exponential backoff
+    /// with full jitter, whose limit doubles from 10 ms to 160 ms.
     static func milliseconds(after error: RPCError? = nil, attempt: Int, _ random: RandomSource) -> UInt64 {
         let fraction = random.fraction
         if let error, error.retryAfterMilliseconds > 0 {

@@ -1,11 +1,11 @@
 package import KVWire
 
-/// Asks one node after the other until one answers.
+/// The state machine of a read, which asks one node after another until one answers.
 ///
-/// While a node has not answered for its share of the deadline, the next one is asked too, and the first answer counts:
-/// a node that waits for its shard's next primary is not given up. A hedged read does so earlier. A node that said that
-/// its trouble will pass is asked again later. If no member of the view can be reached, the other nodes are asked: they
-/// tell the newest view.
+/// When a node has used its share of the timeout, the next node is asked as well, and the first response wins. The
+/// earlier request stays open, because its node may just be waiting for a failover. A hedged read asks the second node
+/// sooner. A node that returns a transient error is retried later. If no known replica is reachable, the cluster's
+/// other nodes are asked, and report the shard's newest view (its current replicas).
 package struct ReadPlan<Request: RequestMessage>: CallPlan {
     package let deadline: UInt64
     package let hold: Hold?
@@ -20,7 +20,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     private var hasOthers = false
     /// The nodes that were asked, by the request's number.
     private var asked: [String] = []
-    /// When another node is asked, though one has yet to answer.
+    /// When to ask an additional node if the outstanding requests are still unanswered.
     private var moreAt: UInt64 = 0
     /// The next request is a retry, and counts against the retry budget.
     private var isRetry = false
@@ -29,9 +29,9 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
 
     /// - Parameters:
     ///   - attemptMilliseconds: how long to wait for a node at most before the next one is asked.
-    ///   - hedgeMilliseconds: the same for the first one; nil = the read is not hedged.
+    ///   - hedgeMilliseconds: how long to wait for the first node at most, or nil if the read is not hedged.
     ///   - order: the nodes of a route in the order to ask them.
-    ///   - fault: what is wrong with a response, so that another node has to be asked.
+    ///   - fault: validates a response. If it returns an error, another node is asked.
     package init(
         _ request: Request,
         deadline: UInt64,
@@ -50,8 +50,8 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         self.fault = fault
     }
 
-    /// How long to wait for a node before the next one is asked: an equal part of what is left for each, and no more
-    /// than an attempt.
+    /// How long to wait for a node before asking the next: an equal share of the remaining time, but at most
+    /// `attemptMilliseconds`.
     static func lateAfter(left milliseconds: UInt64, nodes: Int, attemptMilliseconds: UInt64) -> UInt64 {
         max(1, min(attemptMilliseconds, milliseconds / UInt64(max(1, nodes))))
     }
@@ -113,7 +113,8 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         return failure
     }
 
-    /// The read has only been at nodes that are silent or have left, so it adds no load to the others.
+    /// Whether `next` is the first responsive replica that this read asks. Such a request adds no load to the healthy
+    /// replicas, so it is exempt from the retry budget.
     private func replacesSilentNodes(_ next: String, _ route: Route) -> Bool {
         let well = route.nodes.filter { !$0.isSilent }.map(\.name)
         return well.contains(next) && !asked.contains(where: well.contains)
@@ -128,14 +129,14 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         return .ask(node: candidates[index].node, hold?.shorten(request, now: now) ?? request)
     }
 
-    /// The one whose turn it is: those that were not asked yet come first.
+    /// Returns the index of the candidate to ask now, if any. Nodes that have not been asked yet come first.
     private func due(at now: UInt64) -> Int? {
         candidates.indices
             .filter { !candidates[$0].isUnderWay && candidates[$0].askAt ?? .max <= now }
             .min { candidates[$0].askAt! < candidates[$1].askAt! }
     }
 
-    /// The shard may have a newer view.
+    /// Updates the candidates if the shard's route has changed.
     private mutating func follow(_ route: Route) {
         guard route !== self.route else { return }
         self.route = route
@@ -145,7 +146,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         add(members)
     }
 
-    /// No member can be reached.
+    /// Adds the cluster's other nodes as candidates if no replica is reachable. Returns whether it did.
     private mutating func addOthers() -> Bool {
         guard !hasOthers, failures.allSatisfy({ $0.error.isSilence }), let others = route?.others, !others.isEmpty
         else {
@@ -168,6 +169,6 @@ private struct ReadCandidate {
     let node: String
     var isUnderWay = false
     var failures = 0
-    /// When it may be asked; nil = not any more.
+    /// The earliest time at which to ask the node, or nil if it must not be asked again.
     var askAt: UInt64? = 0
 }

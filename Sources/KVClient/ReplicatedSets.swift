@@ -1,17 +1,17 @@
 internal import KVWire
 internal import Synchronization
 
-/// Decides which Sets a replicating client sends to all replicas at once (S10).
+/// Decides which Sets a replicating client sends to all replicas at once (rule S10 in docs/replication.md).
 ///
 /// A durable write waits for the disks, which only the primary can do. When a replica declines a Set because the
-/// cluster's level is durable, later Sets go straight to the primary. One is offered now and then, because the level
-/// may have been lowered.
+/// cluster's durability level is `durable`, later Sets go straight to the primary. An occasional Set is still offered
+/// to all replicas, because the level may have been lowered.
 final class ReplicatedSets: Sendable {
     /// The time between two offers to a durable cluster, in milliseconds.
     static let probeMilliseconds: UInt64 = 10_000
 
     private struct State {
-        /// Nil = the cluster is not known to be durable.
+        /// When to offer a Set to all replicas again, or nil if the cluster is not known to be durable.
         var nextProbeAt: UInt64?
         var hasReported = false
     }
@@ -22,8 +22,8 @@ final class ReplicatedSets: Sendable {
     /// - Parameter reportDurable: is called once, at the first Set that is not replicated because it is durable.
     init(reportDurable: @escaping @Sendable () -> Void) { self.reportDurable = reportDurable }
 
-    /// Whether a new write goes to all replicas. Only the primary can judge a condition or tell a version.
-    /// - Parameter now: in milliseconds.
+    /// Whether a new write goes to all replicas. Only the primary can evaluate a condition or return a version.
+    /// - Parameter now: the current time, in milliseconds.
     func admit(_ request: some MutationRequest, now: UInt64) -> Bool {
         guard let set = request as? SetRequest, set.condition == nil, !set.withVersion, !set.withOldValue, !set.keepTTL
         else { return false }
@@ -41,7 +41,7 @@ final class ReplicatedSets: Sendable {
         }
     }
 
-    /// Learns the cluster's level from a replica's answer.
+    /// Learns the cluster's durability level from a replica's answer.
     func learn(from response: ReplicateSetResponse, to request: ReplicateSetRequest, now: UInt64) {
         guard request.set.durability == .ofServer, response.isDurable || response.isTaken else { return }
         state.withLock { $0.nextProbeAt = response.isDurable ? now + Self.probeMilliseconds : nil }

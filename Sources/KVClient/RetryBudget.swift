@@ -1,19 +1,19 @@
 /// Limits a client's retries and hedged reads to a tenth of its callers' requests, but allows at least ten a second.
 ///
-/// Retries and hedges share one bucket, so they cannot multiply the load of a failing cluster. Savings are a loan: once
-/// they are used up, they must be earned back first. So a long outage gets only a tenth of its own requests. Times are
-/// in microseconds of one clock.
+/// Retries and hedges share one bucket, so they cannot multiply the load of a failing cluster. The saved tokens are
+/// only a loan: once the bucket is empty, they must be earned back before the next retry. So during a long outage,
+/// retries stay at a tenth of the requests. Times are in microseconds of one clock.
 package struct RetryBudget {
     package static let share = 0.1
     package static let floorPerSecond = 10.0
-    /// What may be saved up for a moment at which many calls fail at once.
+    /// The bucket's capacity, which allows a burst of retries when many calls fail at once.
     package static let maxSaved = 100.0
-    /// The minimum applies to clients that send few requests in this whole window.
+    /// The accounting window. Each window earns `share` of its requests, or `floorPerSecond` if that is more.
     private static let windowMicroseconds: UInt64 = 1_000_000
 
-    /// Below 0 = what is to be earned back.
+    /// The number of available retries. A negative balance is a debt that must be earned back.
     private var balance = maxSaved
-    /// The most that there was since it was used up.
+    /// The highest balance since the bucket was last empty. It becomes the debt when the bucket next runs empty.
     private var lent = maxSaved
     private var windowRequests: UInt64 = 0
     private var windowBegin: UInt64
@@ -23,8 +23,8 @@ package struct RetryBudget {
 
     package var saved: Double { max(0, balance) }
 
-    /// Takes one, if there is one.
-    /// - Parameter requests: how many the callers have asked for, ever.
+    /// Takes one retry from the budget. Returns false if none is available.
+    /// - Parameter requests: the total number of calls that the client's callers have made.
     package mutating func take(requests: UInt64, now: UInt64) -> Bool {
         earn(requests: requests, now: now)
         guard balance >= 1 else { return false }

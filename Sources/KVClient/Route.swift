@@ -1,23 +1,23 @@
 internal import KVWire
 internal import Synchronization
 
-/// Where a shard's requests go: the members of its newest view, or the nodes of the shard map as long as no view is
-/// known. Never changed: a newer view is another route.
+/// The nodes to which a shard's requests go. They come from the shard's newest view (the list of its current replicas
+/// that servers report), or from the shard map while no view is known. A route is immutable: a newer view replaces it.
 package final class Route: Sendable {
     package let shard: Int
-    /// Those that answer for the shard, the primary first; empty = none.
+    /// The replicas that serve the shard, with the primary first. The list may be empty.
     package let nodes: [NodeState]
     /// The view's replicas that still copy the shard.
     let joining: [String]
-    /// The view's number; `View.Number.unknown` = no server has told a view.
+    /// The view's number, or `View.Number.unknown` if no server has reported a view.
     package let view: UInt64
-    /// Tells the primary's processes apart; 0 = unknown.
+    /// A number that changes when the primary restarts, or 0 if it is unknown.
     let primaryIncarnation: UInt64
-    /// A server is known to find the shards of keys as the client does (S10).
+    /// Whether a server has confirmed that it maps keys to shards as the client does (rule S10).
     let isConfirmed: Bool
-    /// All nodes that the client knows. In need, any of them can tell the newest view.
+    /// All nodes that the client knows. Any of them can report the newest view if the replicas are unreachable.
     private let everyone: [String]
-    /// For balancers: whose turn it is, or the seed of a choice.
+    /// A counter that balancers use as a round-robin position or as a random seed.
     private let turn: Atomic<UInt64>
 
     package init(

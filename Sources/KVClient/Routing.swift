@@ -1,17 +1,17 @@
 package import KVSharding
 package import KVWire
 
-/// Which nodes a client takes for a shard's replicas: the members of the newest view that any server has told, and
-/// until one did, the nodes of its shard map. Of two views the one with the greater number is right (R2).
+/// The client's routing table. A shard's replicas come from the newest view (list of current replicas) that any server
+/// has reported, and until then from the shard map. The view with the greater number wins (rule R2).
 package struct Routing: Sendable {
-    /// Nil = none yet.
+    /// The shard map, or nil if it has not been fetched yet.
     package private(set) var map: ShardMap?
-    /// The map's epoch; 0 = unknown.
+    /// The map's version number, or 0 if it is unknown.
     package private(set) var epoch: UInt64
-    /// How the servers find a key's shard; nil = none has told.
+    /// How the servers map keys to shards, or nil if no server has reported it.
     private(set) var ofServers: KeyRouting?
     private var views: [Int: View] = [:]
-    /// By shard, from 0; nil = to be made.
+    /// The cached routes, indexed by shard number minus 1. Each is built on first use.
     private var routes: [Route?]
     /// The map's nodes, sorted.
     private var nodeNames: [String]
@@ -27,13 +27,13 @@ package struct Routing: Sendable {
         routes = Array(repeating: nil, count: map?.numShards ?? 0)
     }
 
-    /// Nil = there is no map yet.
+    /// Returns the route of a key's shard, or nil if there is no map yet.
     package mutating func route(ofKey key: [UInt8]) -> Route? {
         guard let map else { return nil }
         return route(of: map.shard(ofKey: key), map)
     }
 
-    /// Nil = there is no map yet, or it has no such shard.
+    /// Returns a shard's route, or nil if there is no map yet or the map has no such shard.
     package mutating func route(of shard: Int) -> Route? {
         guard let map, map.shards.contains(shard) else { return nil }
         return route(of: shard, map)
@@ -57,13 +57,13 @@ package struct Routing: Sendable {
         return route
     }
 
-    /// The newest view of a shard that a server told; nil = none did.
+    /// The newest view of a shard that a server has reported, if any.
     package func view(of shard: Int) -> View? { views[shard] }
 
-    /// Every replica of a view, with its address.
+    /// The replicas of all known views, with their addresses.
     package var viewMembers: [View.Member] { views.values.flatMap { $0.members + $0.joining } }
 
-    /// The views stay in force: servers go on by them until they have brought about what the map wants.
+    /// Switches to a new shard map. Known views stay valid, because servers use them until the shards have moved.
     package mutating func follow(_ map: ShardMap, epoch: UInt64) {
         self.map = map
         self.epoch = epoch
@@ -72,14 +72,14 @@ package struct Routing: Sendable {
         routes = Array(repeating: nil, count: map.numShards)
     }
 
-    /// Notes how a server's own map finds a key's shard.
+    /// Records how the servers map keys to shards.
     mutating func confirm(by serversMap: ShardMap) {
         ofServers = serversMap.routing
         routes = Array(repeating: nil, count: routes.count)
     }
 
-    /// Takes over a view that a server told, if it is newer than what is known.
-    /// - Returns: whether it is.
+    /// Stores a view that a server has reported, if it is newer than the known one.
+    /// - Returns: whether the view was stored.
     package mutating func learn(_ view: View) -> Bool {
         guard view.number >= View.Number.first, !view.members.isEmpty, map?.shards.contains(view.shard) == true,
             view.number > views[view.shard]?.number ?? 0

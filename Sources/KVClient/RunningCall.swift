@@ -1,19 +1,19 @@
 internal import KVWire
 internal import Synchronization
 
-/// A call on its way: does what its plan says, and tells the plan how each request ends.
+/// A call in progress. It executes the steps of its `CallPlan`, and reports each request's result to the plan.
 ///
-/// It needs no task. It goes on where a request ends or a timer fires, so that a simulated network and clock run it in
-/// one thread.
+/// The call needs no task. It advances in the callbacks of requests and timers, so a simulated network and clock can
+/// run it on one thread.
 final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>: Sendable {
     typealias Outcome = Result<Plan.Output, CallFailure>
     typealias Answer = Result<Plan.Request.Response, RPCError>
 
-    /// The plan's first request, where the caller has sent it already.
+    /// The plan's first request, if the caller has sent it already.
     struct Opening: Sendable {
         let request: SentRequest
         let route: Route
-        /// Is given what to call at the request's end; returns what cancels it.
+        /// Registers the request's completion handler, and returns a closure that cancels the request.
         let follow: @Sendable (@escaping @Sendable (Answer) -> Void) -> @Sendable () -> Void
     }
 
@@ -32,14 +32,15 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         /// The earliest timer that has yet to fire, in milliseconds.
         var timerAt = UInt64.max
         var isLookingForView = false
-        /// `start` ends a call that was cancelled before its plan knew of the opening.
+        /// Whether `cancel` was called. If the plan did not yet know of the `opening` request then, `start` ends the
+        /// call.
         var isCancelled = false
-        /// What ends timers and searches.
+        /// Closures that cancel the call's timers and background lookups when it ends.
         var cleanUps: [@Sendable () -> Void] = []
     }
 
     private let client: ClusterClient<Sender, Time>
-    /// The newest route; nil = there is no shard map yet.
+    /// Returns the newest route, or nil if there is no shard map yet.
     private let newestRoute: @Sendable () throws(CallFailure) -> Route?
     private let state: Mutex<State>
 
@@ -54,18 +55,19 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         state = Mutex(State(plan: plan, opening: opening))
     }
 
-    /// Call once. `completion` is called once, on any thread, perhaps before this returns.
+    /// Starts the call, and must be called only once. `completion` is called once, on any thread, perhaps before this
+    /// returns.
     func start(_ completion: @escaping @Sendable (Outcome) -> Void) {
         let goes = state.withLock { state in
             state.phase = .running(completion)
-            // The plan must learn of a request that has left: a write may have happened.
+            // Even in a cancelled call the plan must learn of a request that was sent: a write may have taken effect.
             return !state.isCancelled || state.opening != nil
         }
         if goes { goOn() }
         if state.withLock({ $0.isCancelled }) { cancel() }
     }
 
-    /// The caller waits no longer.
+    /// Ends the call with CANCELLED.
     func cancel() {
         let hasOpening = state.withLock { state in
             state.isCancelled = true
@@ -74,18 +76,18 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         if !hasOpening { end { .failure($0.failure(.cancelled)) } }
     }
 
-    /// Does what the plan says, until there is nothing to do.
+    /// Executes the plan's steps until the plan waits or ends.
     private func goOn() {
         while true {
             do throws(CallFailure) {
                 let newest = try newestRoute()
                 state.withLock { state in state.route = state.opening?.route ?? newest ?? state.route }
             } catch {
-                // A route that was good is kept: the map is only a hint.
+                // Keep the previous route if there is one, because the shard map is only a hint.
                 if state.withLock({ $0.route == nil }) { return end { _ in .failure(error) } }
             }
             let now = client.time.monotonicMicroseconds
-            // Key paths of a generic type would be looked up anew each time.
+            // This uses a closure because a key path into a generic type is instantiated on every call.
             let underWay = state.withLock { $0.attempts.compactMap { $0.isUnderWay ? $0.request : nil } }
             for request in underWay { client.checkSilence(request, now: now) }
             guard let (step, number) = next(now: now) else { return waitForMap(now: now / 1000) }
@@ -101,7 +103,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
                     if case .success(let response) = answer {
                         let now = self.client.time.monotonicMilliseconds
                         self.client.replicatedSets?.learn(from: response, to: request, now: now)
-                        // The replica may have a newer view, which the answer to an ordinary Set would not tell.
+                        // The replica may have declined because the shard's replicas have changed. The response to an
+                        // ordinary Set would not reveal that, so ask for them.
                         if !response.isTaken, !response.isDurable, let route = try? self.newestRoute() {
                             self.client.refreshView(of: route.shard, from: node)
                         }
@@ -118,8 +121,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         }
     }
 
-    /// - Returns: the step, and the number of the request that it sends; nil = there is no route yet, or the call has
-    ///   ended.
+    /// - Returns: the step, and the number of the request that it sends. It is nil if there is no route yet, or the
+    ///   call has ended.
     private func next(now: UInt64) -> (CallStep<Plan.Request, Plan.Output>, number: Int)? {
         state.withLock { state in
             guard case .running = state.phase, let route = state.route else { return nil }
@@ -139,7 +142,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         }
     }
 
-    /// - Parameter follow: of a request that has left already.
+    /// - Parameter follow: if the request was already sent, the closure that attaches `completion` to it.
     private func send<Request: RequestMessage>(
         _ request: Request,
         _ number: Int,
@@ -232,7 +235,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         atEnd(cancel)
     }
 
-    /// - Returns: whether the search has begun just now.
+    /// - Returns: Starts polling for a newer view of the shard (its current replicas). Returns false if the call
+    ///   already does so.
     private func lookForView() -> Bool {
         let (isNew, shard) = state.withLock { state in
             defer { state.isLookingForView = true }

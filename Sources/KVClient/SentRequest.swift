@@ -1,12 +1,12 @@
 internal import KVWire
 
-/// A request under way, as far as its end shows something of its node.
+/// A request in flight, with the data needed to update its node's statistics when it completes.
 struct SentRequest: Sendable {
     let node: NodeState
     let method: Method
-    /// When it left, in microseconds.
+    /// When the request was sent, in microseconds.
     let at: UInt64
-    /// The node may hold it. Then it counts neither as load, nor as a sample of the latency.
+    /// Whether the request is a long poll, which counts neither as load nor as a latency sample.
     let isHeld: Bool
     private let signCount: UInt64
 
@@ -18,7 +18,7 @@ struct SentRequest: Sendable {
         signCount = node.signCount
     }
 
-    /// The node has sent something since, if only to others.
+    /// Whether any response has arrived from the node since this request was sent.
     var hasSeenSign: Bool { node.signCount != signCount }
 
     /// For how long the node has had a request to answer, and has not sent anything, in microseconds.
@@ -26,14 +26,14 @@ struct SentRequest: Sendable {
 }
 
 extension ClusterClient {
-    /// It is about to leave.
+    /// Records that a request is about to be sent.
     func began(_ request: SentRequest) {
         if !request.isHeld { request.node.began() }
         if let observer { observer.asked(request.node.name, request.method) }
     }
 
-    /// It was answered.
-    /// - Returns: now, in microseconds.
+    /// Records a successful response.
+    /// - Returns: the current time, in microseconds.
     @discardableResult
     func answered(_ request: SentRequest) -> UInt64 {
         let now = time.monotonicMicroseconds
@@ -45,10 +45,10 @@ extension ClusterClient {
         return now
     }
 
-    /// It failed, or was left. What the error tells of the shard's view is learned.
+    /// Records that a request failed or was abandoned, and updates the routing if the error lists the shard's replicas.
     func failed(_ request: SentRequest, _ error: RPCError) {
         let (node, now) = (request.node, time.monotonicMicroseconds)
-        // A refusal is always quick, so it is no sample of the latency.
+        // Error responses are always fast, so only timeouts and cancellations count as latency samples.
         let waited = error.code == .deadlineExceeded || error.code == .cancelled ? now - min(now, request.at) : nil
         if !request.isHeld { node.ended(waited: waited, now: now) }
         if let observer { observer.failed(node.name, error) }
@@ -60,8 +60,7 @@ extension ClusterClient {
         if let view = error.view { learn(view) }
     }
 
-    /// It has waited for some time: a node that has not sent anything for as long as an attempt may take is left out of
-    /// reads.
+    /// Ejects the node of an unanswered request from reads if the node has sent nothing for `attemptMilliseconds`.
     func checkSilence(_ request: SentRequest, now: UInt64) {
         if !request.isHeld, request.silence(now: now) >= attemptMilliseconds * 1000 {
             nodes.failed(nodes.state(of: request.node.name), isSilence: true, now: now)

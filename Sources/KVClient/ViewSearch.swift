@@ -1,11 +1,11 @@
 internal import KVWire
 internal import Synchronization
 
-/// The calls that wait for a newer view of their shards.
+/// Tracks the calls that wait for a newer view of their shard. A view lists a shard's current replicas and primary.
 final class ViewSearch: Sendable {
     private struct State {
         var lastPlace = 0
-        /// By shard, then by place.
+        /// The closures that wake the waiting calls, by shard and then by the handle from `join`.
         var waiting: [Int: [Int: @Sendable () -> Void]] = [:]
         /// The shards for which nodes are being asked.
         var asking: Set<Int> = []
@@ -15,7 +15,7 @@ final class ViewSearch: Sendable {
 
     private let state = Mutex(State())
 
-    /// - Returns: the place to leave, and whether the caller is to begin asking.
+    /// - Returns: a handle for `leave`, and whether the caller must start polling for the view.
     func join(_ shard: Int, _ wake: @escaping @Sendable () -> Void) -> (place: Int, begins: Bool) {
         state.withLock { state in
             state.lastPlace += 1
@@ -31,7 +31,7 @@ final class ViewSearch: Sendable {
         }
     }
 
-    /// Whether to ask once more.
+    /// Returns whether any call still waits for the shard's view. If none does, polling is marked as stopped.
     func goesOn(_ shard: Int) -> Bool {
         state.withLock { state in
             if state.waiting[shard] != nil { return true }
@@ -40,7 +40,7 @@ final class ViewSearch: Sendable {
         }
     }
 
-    /// The shard has a newer view: lets all go on, in the order in which they began to wait.
+    /// Wakes the calls that wait for a newer view of the shard, in the order in which they began to wait.
     func found(_ shard: Int) {
         let waiting = state.withLock { $0.waiting[shard]?.sorted { $0.key < $1.key } ?? [] }
         for (_, wake) in waiting { wake() }
@@ -57,9 +57,9 @@ final class ViewSearch: Sendable {
 }
 
 extension ClusterClient {
-    /// Asks one node after the other for a newer view of a shard, now and then, for as long as any call waits for one.
-    /// - Parameter wake: is called whenever there is one.
-    /// - Returns: what ends the wait.
+    /// Polls the nodes in turn, with backoff, for a newer view of a shard, for as long as any call waits for one.
+    /// - Parameter wake: is called whenever a newer view arrives.
+    /// - Returns: a closure that cancels the wait.
     func lookForView(of shard: Int, _ wake: @escaping @Sendable () -> Void) -> @Sendable () -> Void {
         let (place, begins) = viewSearch.join(shard, wake)
         if begins { askForView(of: shard, round: 0) }
@@ -98,7 +98,7 @@ extension ClusterClient {
         return well.isEmpty ? nodes + route.members.prefix(1) : well
     }
 
-    /// Takes in a view that a server told.
+    /// Stores a view that a server has reported, and wakes the waiting calls if it is new.
     func learn(_ view: View) {
         for member in view.members + view.joining { sender.learn(member) }
         guard routing.withLock({ $0.learn(view) }) else { return }

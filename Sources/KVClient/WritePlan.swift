@@ -1,19 +1,20 @@
 internal import KVCore
 internal import KVWire
 
-/// Sends a write to the primary of its shard, again and again, until it is answered (S5).
+/// The state machine of a write, which retries at the shard's primary until it gets an answer (rule S5 in
+/// docs/replication.md).
 ///
 /// Every attempt carries the same call id, so the write takes effect once. If the primary does not answer, the client
-/// looks for a newer view, and also sends the call through another member. A replicating client first offers a Set to
-/// all replicas (S10).
+/// looks for a newer view (list of the shard's replicas), and also takes a detour: it sends the call to another
+/// replica, which forwards it. A replicating client first offers a Set to all replicas (S10).
 struct WritePlan<Request: MutationRequest>: CallPlan {
     /// The first round of a replicated Set.
     private struct Offer {
         let request: ReplicateSetRequest
         var unasked: ArraySlice<String>
-        /// How many replicas have yet to take it.
+        /// The number of replicas that have not accepted the Set yet.
         var missing: Int
-        /// When the call goes on as an ordinary Set.
+        /// When the call falls back to an ordinary Set through the primary.
         var until: UInt64
     }
 
@@ -26,21 +27,22 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     private let calls: CallIDs
     private let replicates: Bool
     private var request: Request
-    /// The shard whose series has the call's id.
+    /// The shard for which the call id was issued.
     private var shard: Int?
 
     private var attempts: [WriteAttempt] = []
     private var offer: Offer?
     /// An attempt ended without a clear answer: the write may have happened.
     private var isInDoubt = false
-    /// The shard has refused the call as too old. The attempts under way decide whether a new call may take its place.
+    /// The error with which the shard refused the call id as too old. The write may restart with a new id only if all
+    /// attempts in flight turn out not to have been executed.
     private var tooOld: RPCError?
-    /// When the same primary is asked again, and how often that was put off.
+    /// When to retry at the same primary. `retries` counts the backoffs so far.
     private var retryAt: UInt64 = 0
     private var retries = 0
-    /// Without a view: how many nodes were passed over.
+    /// The number of nodes that were tried and skipped as the primary while no view is known.
     private var turn = 0
-    /// The last attempt at the primary did not leave, or was the second in a row without an answer.
+    /// Whether the last attempt at the primary could not be sent, or was the second in a row without an answer.
     private var isUnreachable = false
     /// When the next detour may begin.
     private var detourAt: UInt64 = 0
@@ -49,7 +51,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     private var outcome: Result<MutationResponse, CallFailure>?
 
     /// - Parameters:
-    ///   - request: gets its call id from `calls`, unless it has one from there.
+    ///   - request: the write. If it has no call id yet, it gets one from `calls`.
     ///   - replicates: offer the request to all replicas first. It must be a Set that ReplicateSet allows.
     ///   - attemptMilliseconds: how long the primary may take before the client looks for another way.
     init(
@@ -125,11 +127,12 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             offer?.until = 0
             return
         }
-        // A witness passes its copy on, whatever the primary answers to another one.
+        // A replica that has accepted the Set passes it on to the primary, so the Set may take effect even if another
+        // attempt is refused.
         isInDoubt = true
         offer?.missing -= 1
         #if ABLATIONS
-            // The primary is asked first.
+            // Request 0 is the offer to the primary.
             if ablations.contains(.allWitness), number == 0 { offer?.missing = 0 }
         #endif
         if offer?.missing == 0 { outcome = .success(MutationResponse()) }
@@ -149,10 +152,11 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
 
     private var mayHaveHappened: Bool { isInDoubt || attempts.contains { $0.isUnderWay } }
 
-    /// How long to wait for a node where another way costs little.
+    /// A shorter timeout, for cases in which falling back to another path is cheap.
     private var shortWait: UInt64 { max(1, attemptMilliseconds / 10) }
 
-    /// Without a view each node in turn counts as the primary, until one answers or tells the view.
+    /// Returns the node to treat as the primary. Without a view, each node is tried in turn until one answers or
+    /// reports the view.
     private mutating func primary(_ route: Route) -> (String, WriteAttempt.Path) {
         let unknown = WriteAttempt.Path.primary(incarnation: 0)
         guard route.hasView else {
@@ -196,7 +200,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         return ask(idle[detours.count % idle.count], .detour, context)
     }
 
-    /// - Returns: nil = the call goes on as an ordinary Set.
+    /// - Returns: the next step of offering the Set to all replicas, or nil to continue as an ordinary Set.
     private mutating func offerStep(_ context: CallContext) -> CallStep<Request, MutationResponse>? {
         let route = context.route
         if attempts.isEmpty, route.hasView, route.isConfirmed, route.nodes.count + route.joining.count > 1,
@@ -228,7 +232,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             outcome = .failure(failure(error))
             return
         }
-        // A newer view: nothing to wait for.
+        // A redirect that brought a newer view needs no backoff.
         let isRerouted = error.isRedirect && context.route.hasView && context.route.view != attempt.view
         let wait = isRerouted ? 0 : RetryWait.milliseconds(after: error, attempt: retries, context.random)
         if !isRerouted { retries += 1 }
@@ -242,7 +246,8 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         if isUnreachable || error.reason == .notHosted || error.reason == .wrongView { turn += 1 }
     }
 
-    /// The shard will never execute this call. If the refused attempt was its only copy, a new call takes its place.
+    /// Handles a call id that the shard refused as too old. The write restarts with a new id if no attempt can have
+    /// been executed, and fails otherwise.
     private mutating func renew(after error: RPCError, _ context: CallContext) {
         tooOld = nil
         #if ABLATIONS
@@ -265,11 +270,11 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
 /// One request of a write. It is outside the generic type, so that code for its arrays is specialized.
 private struct WriteAttempt {
     enum Path: Equatable {
-        /// The incarnation is 0 while no view is known.
+        /// Directly to the primary. The incarnation changes when the primary restarts, and is 0 while no view is known.
         case primary(incarnation: UInt64)
-        /// Through another member, which forwards it.
+        /// Through another replica, which forwards the request to the primary.
         case detour
-        /// A ReplicateSet.
+        /// Directly to one of the replicas, as a ReplicateSet request.
         case offer
     }
 
