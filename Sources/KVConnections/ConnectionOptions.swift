@@ -4,13 +4,13 @@ package import KVWire
 
 /// How a client's connections behave.
 package struct ConnectionOptions: Sendable {
-    /// The longest time between the first attempt to connect and the server's HELLO.
+    /// The longest time between the first attempt to connect and the server's HELLO (its handshake frame).
     package var connectTimeoutMilliseconds: Int64 = 1000
-    /// A connection on which nothing arrived for this long, while answers were due, is given up when a call times out.
+    /// When a call times out, its connection is closed if responses were due and nothing has arrived for this long.
     package var silenceMilliseconds: Int64 = 5000
-    /// A longer answer fails its call.
+    /// The size limit of a response. A larger response fails its call.
     package var maxResponseBytes = Limits.largestPayloadBytes
-    /// The most bytes that wait to be written; a call beyond them fails.
+    /// The size limit of a connection's send queue. New calls fail while it is exceeded.
     package var maxQueuedBytes = 256 << 20
     package var connectionsPerNode = 1
     package var gateways = Gateways()
@@ -18,13 +18,13 @@ package struct ConnectionOptions: Sendable {
     package var onFallback: @Sendable (_ node: String, _ gateway: NodeEndpoint) -> Void = { _, _ in }
     /// The gateway to which all connections go, whichever node they are for.
     var via: NodeEndpoint?
-    /// Nil = connections are not encrypted.
+    /// The TLS settings, or nil for unencrypted connections.
     package var tls: TLSOptions?
     /// The token that each connection sends first, for servers that require one.
     package var token: AccessToken?
-    /// Decides by its HELLO whether a server is the one that was meant; an error ends the connection before any request
-    /// leaves.
-    /// - Returns: what has to be sent first, if anything.
+    /// Verifies from a server's HELLO that it is the intended node. Throwing closes the connection before any request
+    /// is sent.
+    /// - Returns: the request that must be sent first, if any.
     package var welcome: @Sendable (_ node: String, Hello) throws(RPCError) -> Introduction? = { _, _ in nil }
     /// Called on an event loop for each accepted HELLO.
     package var onHello: @Sendable (_ node: String, Hello) -> Void = { _, _ in }
@@ -41,8 +41,8 @@ package struct TLSOptions: Sendable {
     package enum ServerName: Sendable, Hashable {
         /// The host name or IP address that is connected to.
         case address
-        /// As `address`, but at a gateway the name of the node that answers will do too. The peer chooses that name,
-        /// so this needs the cluster's own CA.
+        /// Like `address`, but behind a gateway the name of the answering node is accepted too. The peer chooses that
+        /// name, so this needs the cluster's own CA.
         case addressOrAnsweringNode
         /// The node's name in the shard map. Servers identify each other by it.
         case node
@@ -69,7 +69,7 @@ package struct TLSOptions: Sendable {
 /// The first request on a connection, whose answer decides whether the connection may be used.
 package struct Introduction: Sendable {
     package var request: IntroduceRequest
-    /// Nil = the answer is right.
+    /// Validates the response. It returns an error to close the connection, or nil to accept the peer.
     package var fault: @Sendable (IntroduceResponse) -> RPCError?
 
     package init(request: IntroduceRequest, fault: @escaping @Sendable (IntroduceResponse) -> RPCError?) {

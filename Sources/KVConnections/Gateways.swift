@@ -3,9 +3,9 @@ package import KVWire
 /// The addresses that the user gave, such as a forwarded port or a load balancer. Any node may answer there, and it
 /// routes the requests for nodes whose own addresses cannot be reached.
 package struct Gateways: Sendable {
-    /// By their text, `host:port`.
+    /// The gateways' endpoints, keyed by their `host:port` text.
     package var addresses: [String: NodeEndpoint]
-    /// The nodes' own addresses are never tried.
+    /// Whether all requests go through the gateways, without trying the nodes' own addresses.
     package var isForced: Bool
 
     package init(addresses: [String: NodeEndpoint] = [:], isForced: Bool = false) {
@@ -24,7 +24,7 @@ extension GetTopRequest: RelayedRequest { package mutating func address(to name:
 extension RecoverRequest: RelayedRequest { package mutating func address(to name: String) { recipient = name } }
 
 extension RequestMessage {
-    /// The request as a gateway gets it.
+    /// Returns the request addressed to `node` if it is a `RelayedRequest`, and unchanged otherwise.
     func relayed(to node: String) -> Self {
         guard var request = self as? any RelayedRequest else { return self }
         request.address(to: node)

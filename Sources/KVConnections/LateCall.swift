@@ -30,7 +30,7 @@ final class LateCall: Sendable {
     }
 
     /// Calls `completion` when the call ends, or now if it has ended. Call it once.
-    /// - Returns: what cancels the call.
+    /// - Returns: a closure that cancels the call.
     func follow(_ completion: @escaping Completion) -> @Sendable () -> Void {
         let outcome = state.withLock { state in
             if case .ended(let outcome) = state { return outcome as NodeConnection.Outcome? }

@@ -9,7 +9,7 @@ extension NodeConnection {
     /// `maxEncodedBytes` of a request with one key exceeds its exact size by less than this.
     private static let boundSlackBytes = 1024
 
-    /// Why a call ended before it began.
+    /// The outcome of a call that was refused before its request was queued.
     private struct Refused: Error {
         let outcome: Outcome
     }
@@ -43,15 +43,15 @@ extension NodeConnection {
     /// Sends a request and waits for its answer until `deadline`, but at most about `lateAfter` milliseconds.
     @inline(__always)
     func attempt(_ request: some RequestMessage, now: Int64, deadline: Int64, lateAfter: Int64) async -> Outcome {
-        // Round up, so that many waits end together and need few scans of the table. The result is later than `now`,
-        // which is rounded down.
+        // Round up, so that many waits end together and need few scans of the table of pending calls. The result is
+        // later than `now`, which is rounded down.
         let grain = max(1, lateAfter / 8)
         let leavesAt = ((now + lateAfter) / grain + 1) * grain
         return await suspend { send(request, now: now, deadline: deadline, leavesAt: leavesAt, .task($0)) }
     }
 
     /// Encodes a request outside the lock and sends it. `completion` may be called before this returns.
-    /// - Returns: the call's number, for `cancel`; nil = it has ended.
+    /// - Returns: the call's number for `cancel`, or nil if the call has already completed.
     func send(
         _ request: some RequestMessage,
         now: Int64,
@@ -89,8 +89,8 @@ extension NodeConnection {
         }
     }
 
-    /// Sends a request after the server's HELLO. No task waits for it.
-    /// - Returns: what cancels the call.
+    /// Sends a request once the server's handshake frame (HELLO) has arrived, and passes the outcome to `completion`.
+    /// - Returns: a closure that cancels the call.
     func start(
         _ request: some RequestMessage,
         now: Int64,
@@ -117,7 +117,7 @@ extension NodeConnection {
     }
 
     /// Makes new requests wait for `resumeFlushes`.
-    /// - Returns: false = a flush is scheduled already, and `resumeFlushes` must not follow.
+    /// - Returns: false if a flush is scheduled already, and `resumeFlushes` must not follow.
     func pauseFlushes() -> Bool { state.withLock { !exchange(&$0.isFlushScheduled, with: true) } }
 
     func resumeFlushes() {
@@ -133,7 +133,7 @@ extension NodeConnection {
         await suspend { waitForHello(deadline: deadline, .task($0)) }
     }
 
-    /// - Returns: the wait's number, for `cancel`; nil = it has ended.
+    /// - Returns: the wait's number for `cancel`, or nil if the wait has already completed.
     private func waitForHello(deadline: Int64, _ completion: Completion) -> UInt32? {
         let call = Call(completion: completion, deadline: deadline, leavesAt: Call.never, position: Call.notAppended)
         return begin(completion, now: Self.now, deadline: deadline) { state throws(Refused) in
@@ -281,7 +281,7 @@ extension NodeConnection.State {
         append(FrameHeader(type: .ping), UnsafeRawBufferPointer(start: nil, count: 0))
     }
 
-    /// The payload is not copied.
+    /// Queues a frame without copying its payload.
     mutating func append(_ header: FrameHeader, _ payload: ByteBuffer) {
         append(header, UnsafeRawBufferPointer(start: nil, count: 0))
         queue.append(output)
@@ -290,7 +290,7 @@ extension NodeConnection.State {
         appended += UInt64(payload.readableBytes)
     }
 
-    /// All of it, in order. The next batch is likely to be of this one's size.
+    /// Removes and returns all queued output, in order. The new buffer is sized for a similar batch.
     mutating func takeOutput() -> [ByteBuffer] {
         let last = output
         output = ByteBufferAllocator().buffer(capacity: min(last.readableBytes, 64 << 10))
@@ -299,14 +299,14 @@ extension NodeConnection.State {
         return last.readableBytes > 0 ? queue + [last] : queue
     }
 
-    /// Drops what has not been flushed.
+    /// Discards the output that has not been flushed.
     mutating func dropOutput() {
         queue.removeAll()
         output = ByteBuffer()
         appended = flushed
     }
 
-    /// True = the caller is to schedule a flush.
+    /// Marks a flush as scheduled if one is needed. If this returns true, the caller must schedule the flush.
     mutating func scheduleFlush() -> Bool {
         guard !isFlushScheduled, isTimerDue || hasOutput else { return false }
         isFlushScheduled = true

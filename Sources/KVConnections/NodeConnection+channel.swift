@@ -71,7 +71,7 @@ extension NodeConnection {
         }
     }
 
-    /// No HELLO has arrived yet.
+    /// Whether the connection is still waiting for the server's handshake frame (HELLO).
     var isConnecting: Bool { if case .connecting = state.withLock({ $0.phase }) { true } else { false } }
 
     private func helloIsOverdue() {

@@ -6,12 +6,12 @@ internal import Synchronization
 /// Handles the flushes, answers, deadlines and end of a connection. All functions but `cancel`, `retire` and `end` run
 /// on the event loop.
 extension NodeConnection {
-    /// The precision of deadlines, in milliseconds. Many timeouts then need few scans of the table.
+    /// The precision of deadlines, in milliseconds. Many timeouts then need few scans of the table of pending calls.
     private static let timerGrainMilliseconds: Int64 = 5
     /// If a caller gives up after a silence of this length, a PING checks that the server is alive.
     private static let pingMilliseconds: Int64 = 1000
 
-    /// Writes all that was appended, and sets the timer.
+    /// Writes all queued requests to the channel, and sets the timer for their deadlines.
     func flush() {
         let now = Self.now
         let (batch, channel, timerAt, isDead) = state.withLock { state in
@@ -81,7 +81,7 @@ extension NodeConnection {
             }
         case .goAway:
             let cause = frame.error
-            // A server that speaks TLS, or another protocol, will say the same to the next attempt.
+            // A rejected handshake means that the server expects TLS or another protocol, so a retry would fail too.
             let reason: Reason = cause.code == .invalidArgument && isConnecting ? .stranger : .draining
             drain(RPCError(.unavailable, "the node ends the connection: \(cause.message)", reason: reason), drops: true)
         case .ping where frame.header.flags & FrameFlags.acknowledgement == 0:
@@ -119,7 +119,8 @@ extension NodeConnection {
         for call in waiting { call.completion(.reply(reply)) }
     }
 
-    /// If the server does not know the token, it answers each request with an error that the caller sees.
+    /// Sends the token. The response is ignored: if the token is invalid, each later request fails with an error that
+    /// its caller sees.
     private func authenticate(_ token: AccessToken, _ state: inout State) {
         sendFirst(AuthenticateRequest(token: token.text), &state, .handler { _ in })
     }
@@ -157,7 +158,7 @@ extension NodeConnection {
         state.isTimerDue = true
     }
 
-    /// Takes no more calls; ends when those that were sent are answered.
+    /// Stops accepting calls, and closes the connection once the pending calls are answered.
     func retire() {
         drain(RPCError(.unavailable, "the node has left \(endpoint)", reason: .draining), drops: false)
     }
@@ -246,7 +247,7 @@ extension NodeConnection {
         former?.cancel()
     }
 
-    /// Ends the calls that have timed out, and resumes the tasks that go on without their answers.
+    /// Ends the calls that have timed out, and resumes the tasks whose `leavesAt` has passed without a response.
     private func expire() {
         let now = Self.now
         let (expired, left, timerAt, isSilent, mustFlush, isDone) = state.withLock { state in

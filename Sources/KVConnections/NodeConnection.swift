@@ -18,9 +18,9 @@ final class NodeConnection: Sendable {
     enum Outcome: Sendable {
         case reply(ResponseReader.Frame)
         indirect case failed(RPCError)
-        /// The request did not leave, because this connection ends; another one may take it.
+        /// The request was not sent, because this connection is closing. It may be retried on another connection.
         indirect case unsent(RPCError)
-        /// The request did not leave, because there is no HELLO yet: wait for it.
+        /// The request was not sent, because the server's HELLO has not arrived. The caller must wait for it.
         case tooEarly
         /// The caller has stopped waiting, and the answer may still come.
         case late(LateCall)
@@ -48,7 +48,7 @@ final class NodeConnection: Sendable {
     struct Call {
         var completion: Completion
         let deadline: Int64
-        /// When its task continues without the answer. Most calls have `never`.
+        /// When the waiting task is resumed with `late` if there is no response yet, or `never`.
         var leavesAt: Int64
         /// The offset of its request in the connection's output. A call that waits for HELLO has `notAppended`.
         let position: UInt64
@@ -92,9 +92,9 @@ final class NodeConnection: Sendable {
         var isTimerDue = false
         /// The timer that was set last.
         var timer: NIOScheduledCallback?
-        /// Since when answers have been due and nothing has arrived; nil = none are due.
+        /// Since when responses have been due without anything arriving, or nil if none are due.
         var silentSince: Int64?
-        /// When the last PING was sent; nil = something has arrived since.
+        /// When the last PING was sent, or nil if data has arrived since.
         var pingedAt: Int64?
         /// The names in the server's certificate, where `checksNameAtHello` is true.
         var certificate: (isForHost: Bool, names: [String]) = (false, [])
@@ -130,7 +130,7 @@ final class NodeConnection: Sendable {
         state.withLock { if case .connecting = $0.phase { false } else { true } }
     }
 
-    /// Only the HELLO tells which name the server's certificate needs.
+    /// Whether the certificate's name is checked only after the HELLO, which says which node is behind a gateway.
     var checksNameAtHello: Bool {
         options.tls?.serverName == .addressOrAnsweringNode
             && (options.via != nil || options.gateways.addresses[node] != nil)

@@ -5,11 +5,12 @@ internal import Synchronization
 /// The connections of one process to all nodes. All callers share them. Each is made at its first use, and
 /// replaced when it is lost.
 ///
-/// A node that cannot be reached is not tried by every call: until its back-off is over, calls fail at once with what
-/// the last attempt met.
+/// After a failed attempt to connect to a node, calls to it fail immediately with the same error until the backoff has
+/// elapsed.
 ///
 /// With `Gateways`, the requests for such a node go through a gateway instead, while its own address is retried in the
-/// background. Each node gets its own connection there, so a call that leaves a hung node also leaves a hung gateway.
+/// background. Each node gets its own connection there, so failing over from a hung node also avoids a hung gateway
+/// connection.
 package final class NodeConnections: RequestSender {
     private struct Node {
         let endpoint: NodeEndpoint
@@ -35,7 +36,7 @@ package final class NodeConnections: RequestSender {
     }
 
     private static let maxLearned = 1024
-    /// How long an address may take to send its HELLO before the next one is tried too.
+    /// How long an address may take to send its handshake frame (HELLO) before the next one is tried too.
     private static let headStartMilliseconds: Int64 = 250
 
     private let eventLoopGroup: any EventLoopGroup
@@ -63,7 +64,7 @@ package final class NodeConnections: RequestSender {
         for connection in state.withLock({ $0.alive }).values { connection.end(Self.closed) }
     }
 
-    /// Asks this very node. A Get is refused if another node would answer it.
+    /// Sends a request to this specific node. A Get fails if a gateway would let another node answer it.
     ///
     /// The requests of the hot path are specialized; others cost about half a microsecond more.
     @specialized(where Request == GetRequest)
@@ -100,7 +101,7 @@ package final class NodeConnections: RequestSender {
         }
     }
 
-    /// `send` without a task that waits: `completion` is called on the event loop as a rule.
+    /// Like `send`, but with a completion handler, which usually runs on the event loop.
     @specialized(where Request == GetRequest)
     @specialized(where Request == SetRequest)
     @specialized(where Request == DeleteRequest)
@@ -130,8 +131,8 @@ package final class NodeConnections: RequestSender {
         }
     }
 
-    /// `send`, which ends early with `late` if no answer has come in the given time, or if the node has said no
-    /// HELLO yet.
+    /// Like `send`, but returns `late` if no response arrives within `lateAfterMilliseconds`, or if the connection is
+    /// not open yet.
     @specialized(where Request == GetRequest)
     @specialized(where Request == SetRequest)
     @specialized(where Request == DeleteRequest)
@@ -157,7 +158,7 @@ package final class NodeConnections: RequestSender {
         }
     }
 
-    /// Runs `body`, and then writes the requests that it has started: once for each connection.
+    /// Runs `body`, and batches the requests that it starts into one write for each connection.
     package func writingOnce(_ body: () -> Void) {
         let paused = state.withLock { Array($0.alive.values) }.filter { $0.pauseFlushes() }
         body()
@@ -169,7 +170,7 @@ package final class NodeConnections: RequestSender {
         _ = try await open(node, deadline: NodeConnection.now + Int64(timeoutMilliseconds))
     }
 
-    /// Replaces the addresses of all nodes. Connections to others take no more calls, and end when theirs are answered.
+    /// Replaces the addresses of all nodes. Connections to outdated addresses finish their pending calls and close.
     package func update(endpoints: [String: NodeEndpoint]) {
         let gone = state.withLock { state in
             state.endpoints = endpoints
@@ -185,7 +186,7 @@ package final class NodeConnections: RequestSender {
         for gateway in gateways { gateway.update(endpoints: endpoints.compactMapValues { _ in gateway.options.via }) }
     }
 
-    /// Where to find a node that is not among the addresses of `update`.
+    /// Adds the address of a node that was not passed to `update`.
     package func learn(_ node: String, at endpoint: NodeEndpoint) {
         let gone = state.withLock { state -> [NodeConnection] in
             guard state.endpoints[node] == nil, state.learned[node] != endpoint else { return [] }
@@ -204,7 +205,7 @@ package final class NodeConnections: RequestSender {
         }
     }
 
-    /// Ends every call with CANCELLED, later ones too, and returns when all connections are closed.
+    /// Fails all pending and future calls with CANCELLED, and returns when all connections are closed.
     package func close() async {
         let connections = state.withLock { state in
             state.isClosed = true
@@ -224,7 +225,7 @@ package final class NodeConnections: RequestSender {
         (try? knownPath(to: node))?.isRouted.load(ordering: .relaxed) ?? false
     }
 
-    /// The connection for a node's next request; nil = `findPath` must choose one.
+    /// Returns the connection for a node's next request, or nil if `findPath` must choose one.
     private func knownPath(to name: String) throws(RPCError) -> NodeConnection? {
         if gateways.isEmpty { return try connection(to: name) }
         let direct = options.gateways.isForced ? nil : try? connection(to: name)
@@ -237,8 +238,9 @@ package final class NodeConnections: RequestSender {
         return nil
     }
 
-    /// False = the node's address is known to be right, so the node itself has failed, and the caller fails over. The
-    /// address is right if the user gave it, or if it has worked and other nodes' addresses still do.
+    /// Whether an unreachable node may be tried through a gateway. It may not if its address is known to be right: then
+    /// the node itself has failed, and the caller fails over. The address is right if the user gave it, or if it has
+    /// worked and other nodes' addresses still do.
     private func mayFallBack(_ name: String) -> Bool {
         let given = options.gateways.addresses
         if options.gateways.isForced { return true }
@@ -248,7 +250,7 @@ package final class NodeConnections: RequestSender {
         }
     }
 
-    /// The order differs by node, which spreads the load.
+    /// Returns the gateways in an order that depends on the node's name, which spreads the load.
     private func orderedGateways(for name: String) -> ArraySlice<NodeConnections> {
         let first = name.utf8.reduce(0) { $0 + Int($1) } % gateways.count
         return gateways[first...] + gateways[..<first]
@@ -270,13 +272,15 @@ package final class NodeConnections: RequestSender {
                 if error.code == .deadlineExceeded {
                     candidates.append((pool, true, isRedial))
                 } else if isGateway ? wasSilent && !isRedial : isAtGateway && (wasSilent || isRedial) {
-                    // A load balancer may have chosen a hung node, and may choose another one after the back-off.
-                    // The map can come from another address, but a node must not be blamed for that choice.
+                    // A load balancer may have picked a hung backend, so reconnect after the backoff. A fetch of the
+                    // map does so once, as it has other addresses to try. A call keeps trying, so that its own node is
+                    // not blamed.
                     try? await Task.sleep(for: .milliseconds(2 * ConnectBackoff.firstMilliseconds))
                     candidates.append((pool, false, true))
                 } else {
                     causes.append(error.message)
-                    // A stranger at the node's own address is to be expected from outside the cluster's network.
+                    // Only a gateway's reason is reported. From outside the cluster's network, it is normal that some
+                    // unrelated server answers at a node's own address.
                     if isAtGateway { failure.reason = error.reason }
                 }
             }

@@ -1,7 +1,8 @@
 internal import KVWire
 internal import NIOCore
 
-/// Cuts what a server sent into frames, without I/O. A frame's payload shares the memory of the read that brought it.
+/// Splits the bytes from a server into frames, without I/O. A frame's payload shares the memory of the read that
+/// brought it.
 ///
 /// A frame longer than allowed is the server's fault: its payload is skipped, not stored.
 struct ResponseReader {

@@ -12,7 +12,7 @@ struct SlotTable<Element: ~Copyable>: ~Copyable {
 
     private var slots: UnsafeMutablePointer<Slot>
     private var capacity = 64
-    /// The slots from here on were never used.
+    /// The number of slots that have ever been used. Later slots are uninitialized.
     private var used = 0
     private var firstFree: Int32 = -1
     private(set) var count = 0
@@ -27,7 +27,7 @@ struct SlotTable<Element: ~Copyable>: ~Copyable {
     }
 
     /// Stores an element.
-    /// - Returns: its number; nil = the table has `maxCount` elements.
+    /// - Returns: the element's number, or nil if the table is full.
     mutating func insert(_ element: consuming Element) -> UInt32? {
         var index = Int(firstFree)
         if index >= 0 {
@@ -44,13 +44,13 @@ struct SlotTable<Element: ~Copyable>: ~Copyable {
         return number(of: index)
     }
 
-    /// Removes and returns an element; nil = it was removed before.
+    /// Removes and returns an element. Returns nil if it was already removed.
     mutating func remove(_ number: UInt32) -> Element? {
         guard let index = index(of: number) else { return nil }
         return take(index)
     }
 
-    /// Removes the elements for which `predicate` holds, and hands each one over. `predicate` may change the others.
+    /// Removes the elements for which `predicate` holds, and passes each to `body`. `predicate` may change the others.
     mutating func removeAll(
         where predicate: (_ number: UInt32, inout Element) -> Bool,
         _ body: (consuming Element) -> Void
@@ -88,5 +88,5 @@ struct SlotTable<Element: ~Copyable>: ~Copyable {
     }
 }
 
-// The table owns its memory alone.
+// The table is the only owner of its memory, so it can safely be sent to another thread.
 extension SlotTable: @unchecked Sendable where Element: Sendable, Element: ~Copyable {}

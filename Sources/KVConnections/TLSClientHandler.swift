@@ -13,10 +13,10 @@ package final class TLSClientHandler: ChannelDuplexHandler {
     /// The writes that wait for the end of the handshake.
     private var waiting: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
     private var hasFailed = false
-    /// Is called when the server has proved who it is.
+    /// Called when the TLS handshake has completed.
     package var onEstablished: ((borrowing TLSSession) -> Void)?
 
-    /// - Parameter checksName: false = `onEstablished` must check the certificate's names.
+    /// - Parameter checksName: if false, `onEstablished` must check the certificate's names.
     package init(_ context: TLSContext, expectedName: String, checksName: Bool = true) {
         session = TLSSession(context, expectedName: expectedName, checksName: checksName)
     }
