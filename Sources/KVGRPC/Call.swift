@@ -9,10 +9,10 @@ final class Call {
         case failed(RPCError)
     }
 
-    /// Each message has this many bytes before it: whether it is compressed, and its length.
+    /// The size of the prefix of each gRPC message: a compression flag and a 4-byte length.
     static let prefixBytes = 5
 
-    /// What a call costs beside its messages, here and in nghttp2.
+    /// The memory overhead of a call, here and in nghttp2, excluding its messages.
     private static let ownBytes = 768
 
     let stream: Int32
@@ -23,29 +23,29 @@ final class Call {
     @exclusivity(unchecked) var isGRPC = false
     /// The headers name gzip as the compression of its messages.
     @exclusivity(unchecked) var isGzip = false
-    /// Its caller waits until then, in milliseconds of the steady clock.
+    /// When the call times out.
     @exclusivity(unchecked) var deadline: MonotonicTime
-    /// The caller has named the deadline.
+    /// Whether the client set the deadline with a `grpc-timeout` header.
     @exclusivity(unchecked) var hasOwnDeadline = false
     /// Messages that arrived, with their prefixes.
     @exclusivity(unchecked) var input = ByteQueue()
-    /// Messages that have yet to leave, with their prefixes.
+    /// Messages that have not been sent yet, with their prefixes.
     @exclusivity(unchecked) var output = ByteQueue()
     @exclusivity(unchecked) var isRequestComplete = false
-    /// It is in its connection's list of calls to execute.
+    /// Whether the call is in its connection's queue of calls to execute.
     @exclusivity(unchecked) var isReady = false
-    /// How it ends, once that is known; nothing is added to the output then.
+    /// The call's final status, once it is known. No output is added after that.
     @exclusivity(unchecked) var ending: Ending?
     @exclusivity(unchecked) var hasHeaders = false
-    /// The session has sent all there was, and has to be told when there is more.
+    /// Whether nghttp2 has sent all output so far, and must be resumed when there is more.
     @exclusivity(unchecked) var isWaitingForOutput = false
-    /// It is told each change of the server's health.
+    /// Whether the call is notified of each change of the server's health.
     @exclusivity(unchecked) var isWatching = false
     /// Bytes were transferred since the last check for stalled calls.
     @exclusivity(unchecked) var hasMoved = true
-    /// The call had bytes to receive or to send at that check.
+    /// Whether the call had bytes to receive or to send at the last check for stalled calls.
     @exclusivity(unchecked) var wasMidway = false
-    /// From its header `authorization`.
+    /// The bearer token from the `authorization` header.
     @exclusivity(unchecked) var token: [UInt8]?
 
     init(stream: Int32, deadline: MonotonicTime) {
@@ -55,7 +55,7 @@ final class Call {
 
     var heldBytes: Int { Self.ownBytes + input.capacity + output.capacity }
 
-    /// What the prefix of the next message says of its length; nil = it is not there yet.
+    /// The length of the next message according to its prefix, or nil if the prefix has not arrived yet.
     var nextMessageBytes: Int? {
         guard input.count >= Self.prefixBytes else { return nil }
         return Int(UInt32(bigEndian: input.bytes.loadUnaligned(fromByteOffset: 1, as: UInt32.self)))
@@ -67,7 +67,7 @@ final class Call {
         return UnsafeRawBufferPointer(rebasing: input.bytes[Self.prefixBytes..<Self.prefixBytes + count])
     }
 
-    /// The one message of a request that has no other; nil = it has none, or several.
+    /// The request's message, or nil unless the input is exactly one complete message.
     var onlyMessage: UnsafeRawBufferPointer? {
         guard let message = nextMessage, message.count + Self.prefixBytes == input.count else { return nil }
         return message
@@ -88,7 +88,7 @@ final class Call {
     /// Adds a message to the output.
     func respond(_ message: UnsafeRawBufferPointer) { Self.append(message, to: &output) }
 
-    /// Puts another message in the place of the request.
+    /// Replaces the request's message.
     func replaceRequest(with message: UnsafeRawBufferPointer) {
         input.clear()
         Self.append(message, to: &input)

@@ -1,10 +1,11 @@
 internal import KVWire
 
-/// What a call's path names.
+/// The gRPC method that a request's `:path` header selects.
 enum Endpoint: Hashable {
     /// A method of `kv.Kv` or `kv.AdminService`.
     case store(Method)
-    /// `kv.Kv.WatchStream`: the port repeats a Watch with the cursor of each answer.
+    /// `kv.Kv.WatchStream`, which is implemented as a series of Watch requests, each with the previous response's
+    /// cursor.
     case watchStream
     case healthCheck
     case healthWatch
@@ -24,20 +25,20 @@ enum Endpoint: Hashable {
             "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": .reflection,
             "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": .reflection,
         ]
-        // Servers call each other by their own protocol, and here each call shows its token itself.
+        // Peer methods use only the native protocol. Authenticate is not needed, as each gRPC call carries its token.
         for (method, name) in Method.all where !name.hasPrefix("kv.PeerService.") && method != .authenticate {
             paths["/kv." + name.split(separator: ".").dropFirst().joined(separator: "/")] = .store(method)
         }
         return paths
     }()
 
-    /// Nil for a path that names nothing.
+    /// Returns nil for an unknown path.
     init?(path: UnsafeRawBufferPointer) {
         guard let endpoint = Self.byPath[String(decoding: path, as: UTF8.self)] else { return nil }
         self = endpoint
     }
 
-    /// What the handler gets for it; nil = the port answers it.
+    /// The method that the node's request handler executes, or nil if the gRPC layer answers the call itself.
     var method: Method? {
         switch self {
         case .store(let method): method
@@ -46,7 +47,7 @@ enum Endpoint: Hashable {
         }
     }
 
-    /// What a call may hold of its request at a time.
+    /// The maximum number of request bytes that a call may buffer.
     func maxRequestBytes(_ maxPayloadBytes: Int) -> Int {
         method == nil ? 16 << 10 : maxPayloadBytes
     }

@@ -1,11 +1,11 @@
-/// `grpc-timeout`: at most eight digits and a unit.
+/// Parses the `grpc-timeout` header, which has at most eight digits and a unit.
 enum GRPCTimeout {
-    /// What a caller without a deadline is given: as much as ShardKV's clients give themselves.
+    /// The timeout of a call without the header. It equals the default of ShardKV's own clients.
     static let defaultMilliseconds: UInt64 = 3000
-    /// What a Watch or a Lock is given beside that: the longest wait.
+    /// The extra time for a Watch or Lock without the header, which covers the longest wait on the server.
     static let waitMilliseconds: UInt64 = 20_000
 
-    /// In milliseconds, rounded up; nil for other text.
+    /// Returns the header's value in milliseconds, rounded up, or nil if it is malformed.
     static func milliseconds(_ text: UnsafeRawBufferPointer) -> UInt64? {
         guard let unit = text.last, (2...9).contains(text.count) else { return nil }
         var number: UInt64 = 0

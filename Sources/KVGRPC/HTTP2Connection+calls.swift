@@ -2,13 +2,13 @@ internal import KVCore
 internal import KVEventLoop
 internal import KVWire
 
-/// Calls become requests for the handler, and its RESPONSE frames end them.
+/// Translates gRPC calls into native requests for the node's handler, and the handler's RESPONSE frames back into gRPC.
 extension HTTP2Connection {
     func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime) -> Int {
         var count = 0
         while count < requests.count && count < ready.count && outputBytes < limits.outputBytes {
             let call = ready[count]
-            // All requests of a batch have one token.
+            // All requests of a batch must carry the same access token.
             if count == 0 { presentToken(of: call) } else if call.token != presentedToken { break }
             if let request = request(of: call, now: now) {
                 requests.initializeElement(at: count, to: request)
@@ -16,8 +16,8 @@ extension HTTP2Connection {
             } else if count > 0 {
                 break
             } else if call.ending == nil, call.isNextMessageCompressed, call.nextMessage != nil {
-                // Only the first call is inflated, so a connection holds one such message at a time. A large one ends
-                // the connection's turn. So does a failure, because it may have taken as long.
+                // Only the first call is inflated, so a connection holds one such message at a time. After a large
+                // message, or a failure that may have taken as long, yield to other connections.
                 inflateNextMessage(of: call)
                 if call.ending != nil || call.input.count > Self.smallInflatedBytes { break }
             } else {
@@ -73,7 +73,7 @@ extension HTTP2Connection {
         fail(call, RPCError(.unavailable, advice, reason: .draining))
     }
 
-    /// Nil = the call is not for the handler.
+    /// Converts a call into a native request. Returns nil if the handler cannot execute the call in its present state.
     private func request(of call: Call, now: MonotonicTime) -> RequestFrame? {
         guard let method = call.endpoint?.method, call.ending == nil, call.deadline > now,
             !call.isNextMessageCompressed, let message = call.onlyMessage
@@ -91,7 +91,7 @@ extension HTTP2Connection {
         return request
     }
 
-    /// Answers a call that is not for the handler.
+    /// Answers a call that the handler does not execute: health, reflection, or a malformed or expired request.
     private func answer(_ call: Call) {
         guard call.ending == nil, let endpoint = call.endpoint else { return }
         if endpoint == .reflection { return reflect(call) }
@@ -105,7 +105,7 @@ extension HTTP2Connection {
         }
     }
 
-    /// Answers the questions that have arrived whole.
+    /// Answers the reflection requests that have arrived completely.
     private func reflect(_ call: Call) {
         while let message = call.nextMessage {
             guard outputBytes < limits.outputBytes, !call.isNextMessageCompressed else { return makeReady(call) }

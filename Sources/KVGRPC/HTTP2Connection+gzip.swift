@@ -4,10 +4,10 @@ internal import KVWire
 
 /// Requests may be compressed with gzip. Answers never are.
 extension HTTP2Connection {
-    /// A turn may inflate many messages up to this size, but only one above it.
+    /// A connection may inflate many messages up to this size in a row, but yields to others after a larger one.
     static let smallInflatedBytes = 16 << 10
 
-    /// Replaces a call's next message, which is compressed and whole, by the plain one. Otherwise fails the call.
+    /// Decompresses a call's next message in place, or fails the call. The message must have arrived completely.
     func inflateNextMessage(of call: Call) {
         guard let message = call.nextMessage, let endpoint = call.endpoint else { return }
         guard call.isGzip else {
@@ -15,7 +15,7 @@ extension HTTP2Connection {
         }
         let damage = RPCError(.invalidArgument, "the compressed message is not valid gzip")
         guard message.count >= 4 else { return fail(call, damage) }
-        // The last field of gzip tells the plain size. Nothing beyond that size is inflated.
+        // The last field of the gzip format is the uncompressed size. Nothing beyond that size is inflated.
         let count = Int(UInt32(littleEndian: message.loadUnaligned(fromByteOffset: message.count - 4, as: UInt32.self)))
         let limit = endpoint.maxRequestBytes(limits.request.bytes)
         guard count <= limit else {
@@ -36,10 +36,10 @@ extension HTTP2Connection {
         call.input = plain
     }
 
-    /// False = the bytes are not one gzip member of exactly this size.
+    /// Decompresses `bytes` into `room`. Returns false unless they are one gzip member that fills `room` exactly.
     private static func inflate(_ bytes: UnsafeRawBufferPointer, into room: UnsafeMutableRawBufferPointer) -> Bool {
         var state = z_stream()
-        // zlib keeps the address of its state.
+        // zlib stores a pointer to the stream, so its address must stay the same between the calls.
         return withUnsafeMutablePointer(to: &state) { stream in
             let gzipOnly = 16 + MAX_WBITS
             guard inflateInit2_(stream, gzipOnly, ZLIB_VERSION, Int32(MemoryLayout<z_stream>.size)) == Z_OK else {

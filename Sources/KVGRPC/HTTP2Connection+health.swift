@@ -1,9 +1,9 @@
 internal import CGRPCProto
 internal import KVWire
 
-/// `grpc.health.v1.Health`: whether this node wants calls.
+/// Implements `grpc.health.v1.Health`, which reports whether this node is ready to serve.
 extension HTTP2Connection {
-    /// Answers a Check, or tells a Watch the state now.
+    /// Answers a health Check, or sends the current status to a new health Watch.
     func answerHealth(_ request: UnsafeRawBufferPointer, _ call: Call) {
         let service = unpack(request, by: grpc__health__v1__health_check_request__unpack) {
             String(cString: $0.service)

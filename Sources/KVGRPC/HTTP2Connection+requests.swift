@@ -4,7 +4,7 @@ internal import KVCore
 internal import KVEventLoop
 internal import KVWire
 
-/// What the session finds in the bytes that arrive.
+/// Handles the streams, headers and data that nghttp2 parses from the received bytes.
 extension HTTP2Connection {
     func openSession() {
         var settings = [
@@ -20,7 +20,7 @@ extension HTTP2Connection {
                 settings_id: Int32(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE.rawValue),
                 value: UInt32(Self.windowBytes)
             ),
-            // Calls are answered as they come; a tree of their priorities would only cost.
+            // Calls are answered in arrival order, so a priority tree would be pure overhead.
             nghttp2_settings_entry(settings_id: Int32(NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES.rawValue), value: 1),
         ]
         let user = Unmanaged.passUnretained(self).toOpaque()
@@ -45,7 +45,7 @@ extension HTTP2Connection {
         opening = call
     }
 
-    /// - Returns: false = the headers are too large.
+    /// - Returns: false if the headers are too large.
     func header(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool {
         guard let call = opening else { return true }
         call.headerBytes += name.count + value.count + 32
@@ -77,7 +77,7 @@ extension HTTP2Connection {
         guard let endpoint = call.endpoint else {
             return fail(call, RPCError(.unimplemented, "this server knows no such method"))
         }
-        // Health and reflection tell nothing that is secret, and Kubernetes asks for health without TLS.
+        // Health and reflection need no TLS or token: they reveal no secrets, and Kubernetes probes without TLS.
         guard let method = endpoint.method else { return }
         if needsTLS {
             let message = "the server speaks TLS at this port: make a secure channel to it"
@@ -86,7 +86,7 @@ extension HTTP2Connection {
         if !call.hasOwnDeadline, method == .watch || method == .lock { call.deadline += GRPCTimeout.waitMilliseconds }
         if !call.hasOwnDeadline, endpoint == .watchStream { call.deadline = .max }
         guard let authenticator else { return }
-        // The handler would refuse a stranger's request too, but only after it has taken memory here.
+        // Refuse an unauthenticated request now. The handler would do so too, but only after its body was buffered.
         presentToken(of: call)
         if authenticator.isKnown(number) {
             knownCall = call
@@ -95,14 +95,14 @@ extension HTTP2Connection {
         }
     }
 
-    /// Makes the handler take this call's token for the connection's next requests.
+    /// Authenticates the connection's next requests with this call's token.
     func presentToken(of call: Call) {
         if call.token == presentedToken { return }
         presentedToken = call.token
         authenticator?.present(token: call.token, on: number)
     }
 
-    /// A client whose token was revoked is anonymous again.
+    /// Rechecks the connection's credentials, and marks it as unauthenticated if they were revoked.
     func reviewAccess() {
         guard let call = knownCall else { return }
         presentToken(of: call)

@@ -2,9 +2,9 @@ internal import CNghttp2
 internal import KVEventLoop
 internal import KVWire
 
-/// What the session sends for calls.
+/// Sends the calls' responses and trailers through nghttp2.
 extension HTTP2Connection {
-    /// Adds a message to a call's answer, and ends the call if this was all.
+    /// Adds a message to a call's response, and ends the call if `isLast` is true.
     func respond(_ call: Call, _ message: UnsafeRawBufferPointer, isLast: Bool) {
         guard call.ending == nil else { return }
         let (held, count) = (call.heldBytes, call.output.count)
@@ -31,7 +31,7 @@ extension HTTP2Connection {
         heldBytes -= call.input.capacity
         call.input.clear()
         guard !call.hasHeaders else { return send(call) }
-        // No message comes: the trailers are all.
+        // No message has been sent, so use gRPC's Trailers-Only response.
         call.hasHeaders = true
         let headers = [(":status", "200"), ("content-type", "application/grpc"), ("grpc-accept-encoding", "gzip")]
         _ = withFields(headers + error.trailers) { fields in
@@ -39,7 +39,7 @@ extension HTTP2Connection {
         }
     }
 
-    /// A call's last frame has left: the rest of its request, if there is one, need not come.
+    /// Called when a call's last frame has been sent. Resets the stream if the client is still sending its request.
     func answered(_ stream: Int32) {
         if let call = calls[stream], !call.isRequestComplete { reset(call, NGHTTP2_NO_ERROR) }
     }
@@ -62,7 +62,7 @@ extension HTTP2Connection {
         }
     }
 
-    /// The session has room for a DATA frame of the call.
+    /// Copies the call's output into a DATA frame for nghttp2, and submits the trailers after the last byte.
     private func read(_ stream: Int32, into room: UnsafeMutableRawBufferPointer, _ flags: inout UInt32) -> Int {
         guard let call = calls[stream] else { return Int(NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE.rawValue) }
         let count = min(room.count, call.output.count)
@@ -79,7 +79,7 @@ extension HTTP2Connection {
         guard call.output.isEmpty else { return count }
         switch call.ending {
         case nil:
-            // A stream asks for more changes only when its client has taken the last ones.
+            // Backpressure: a WatchStream asks for more changes only after the previous ones have been sent.
             if count > 0, call.endpoint == .watchStream { makeReady(call) }
             if count > 0 { return count }
             call.isWaitingForOutput = true

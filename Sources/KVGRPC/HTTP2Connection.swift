@@ -5,8 +5,8 @@ internal import KVWire
 
 /// The server's side of one HTTP/2 connection without I/O: bytes in → calls → bytes out. Owned by one thread.
 ///
-/// nghttp2 sees to frames, header compression, windows and floods of control frames. What a client may hold here is
-/// bounded: calls at a time, the size of headers and of messages; `heldBytes` tells its owner the rest.
+/// nghttp2 handles framing, header compression, flow control and floods of control frames. This class limits the number
+/// of concurrent calls and the sizes of headers and messages. It reports its memory use to its owner in `heldBytes`.
 final class HTTP2Connection: PortSession {
     struct Limits {
         var maxCalls = 1024
@@ -14,11 +14,11 @@ final class HTTP2Connection: PortSession {
         var maxHeaderBytes = 16 << 10
         /// The size limit of a message.
         var request: RequestLimit
-        /// While calls have so much to send, no other one is executed.
+        /// No further call is executed while this many bytes are waiting to be sent.
         var outputBytes: Int
-        /// The time between two looks for slow calls.
+        /// The interval between checks for stalled calls.
         var stallMilliseconds: UInt64
-        /// A connection is slow if fewer bytes of its messages move in that time.
+        /// A connection counts as slow if it transfers fewer message bytes than this in `stallMilliseconds`.
         var leastMovedBytes: Int
 
         init(_ configuration: ServerConfiguration) {
@@ -29,31 +29,31 @@ final class HTTP2Connection: PortSession {
         }
     }
 
-    /// The flow-control windows: of one call, and of the connection.
+    /// The flow-control window of one call. The connection's window is four times as large.
     static let windowBytes: Int32 = 1 << 20
 
-    /// Among all connections of the server.
+    /// The connection's id, which is unique within the server.
     let number: UInt64
     let limits: Limits
     @exclusivity(unchecked) var session: OpaquePointer?
-    /// Those that have not ended, by their streams.
+    /// The open calls, by stream id.
     @exclusivity(unchecked) var calls: [Int32: Call] = [:]
-    /// Calls with something to execute, in the order in which it came.
+    /// The calls that are ready to execute, in arrival order.
     @exclusivity(unchecked) var ready: [Call] = []
-    /// The streams of calls that ended while the handler had them.
+    /// The ids of streams that were closed while the node was executing their requests.
     @exclusivity(unchecked) private var cancelled: [UInt32] = []
     /// The memory of all calls.
     @exclusivity(unchecked) var heldBytes = 0
-    /// Messages that have yet to leave.
+    /// The total size of the messages that have not been sent yet.
     @exclusivity(unchecked) var outputBytes = 0
     /// The call whose headers are arriving.
     @exclusivity(unchecked) var opening: Call?
     @exclusivity(unchecked) private var headerBlocks = HeaderBlockMeter()
-    /// Nil = the server wants no tokens.
+    /// Checks access tokens. It is nil if the server requires no authentication.
     let authenticator: (any Authenticator)?
-    /// The client speaks no TLS, and has to.
+    /// Whether the client connected in plaintext although the server requires TLS.
     @exclusivity(unchecked) var needsTLS = false
-    /// The token that the handler takes for this connection now.
+    /// The token with which this connection's requests are currently authenticated.
     @exclusivity(unchecked) var presentedToken: [UInt8]?
     /// When the last bytes arrived, or `.zero` if none have.
     @exclusivity(unchecked) private(set) var now = MonotonicTime.zero
@@ -61,15 +61,16 @@ final class HTTP2Connection: PortSession {
     @exclusivity(unchecked) var movedBytes = 0
     @exclusivity(unchecked) var isServing = true
     @exclusivity(unchecked) private(set) var isDraining = false
-    /// GOAWAY tells the client that no later stream is executed, also one that arrives before GOAWAY has left.
+    /// The last stream id announced in GOAWAY. Later streams are not executed, even if they arrive before GOAWAY is
+    /// sent.
     private(set) var lastStream = Int32.max
-    /// Bytes of a message were transferred since the loop last asked.
+    /// Whether any message bytes were transferred since the last call of `takeProgress`.
     @exclusivity(unchecked) var hasMoved = false
     /// The client has broken the protocol.
     @exclusivity(unchecked) private var isBroken = false
     /// The client has shown that it speaks HTTP/2.
     @exclusivity(unchecked) var isEstablished = false
-    /// The last call of a known caller, for as long as the server knows its token or certificate.
+    /// The latest authenticated call. It is reset when its token or certificate is revoked.
     @exclusivity(unchecked) var knownCall: Call?
     var isAnonymous: Bool { !isEstablished || needsTLS || authenticator != nil && knownCall == nil }
 
@@ -146,14 +147,14 @@ final class HTTP2Connection: PortSession {
         nghttp2_submit_rst_stream(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), call.stream, code.rawValue)
     }
 
-    /// Forgets the first bytes of a call's request.
+    /// Removes the first `count` bytes from a call's input.
     func consume(_ call: Call, _ count: Int) {
         let held = call.heldBytes
         call.input.consume(count)
         heldBytes += call.heldBytes - held
     }
 
-    /// The call is gone.
+    /// Frees the call of a closed stream, and cancels its request if the node is still executing it.
     func closed(_ stream: Int32) {
         guard let call = calls.removeValue(forKey: stream) else { return }
         heldBytes -= call.heldBytes

@@ -1,17 +1,17 @@
-/// Follows a client's frames, and adds up those that bring one block of headers. nghttp2 keeps a header field until it
-/// is whole, also in blocks that it ignores and tells nothing of.
+/// Measures each header block in a client's HTTP/2 frames, so that its size can be limited. nghttp2 buffers a header
+/// field until it is complete, even in blocks that it ignores without a callback.
 struct HeaderBlockMeter {
     private static let prefaceBytes = 24
-    /// Of a frame's header: its length and type, and what follows them.
+    /// The two parts of a frame header: 4 bytes of length and type, and 5 bytes of flags and stream id.
     private static let (startBytes, restBytes) = (4, 5)
     private static let (headers, continuation): (Int, Int) = (1, 9)
 
-    /// Until the next frame begins.
+    /// The number of bytes to skip before the next frame begins.
     private var skippedBytes = prefaceBytes
     private var start = (bits: 0, count: 0)
     private var blockBytes = 0
 
-    /// - Returns: false = a block has more than `limit` bytes.
+    /// - Returns: false if a block has more than `limit` bytes.
     mutating func follow(_ bytes: UnsafeRawBufferPointer, limit: Int) -> Bool {
         var place = skippedBytes
         while place < bytes.count {

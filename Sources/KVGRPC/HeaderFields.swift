@@ -6,7 +6,7 @@ struct FixedFields: @unchecked Sendable {
 
     static let response = FixedFields([(":status", "200"), ("content-type", "application/grpc")])
     static let trailers = FixedFields([("grpc-status", "0")])
-    /// For what is no gRPC call at all.
+    /// The response to a request that is not gRPC: 415 Unsupported Media Type.
     static let notGRPC = FixedFields([(":status", "415")])
 
     private init(_ pairs: [(name: StaticString, value: StaticString)]) {
@@ -28,7 +28,7 @@ struct FixedFields: @unchecked Sendable {
     }
 }
 
-/// Shows header fields to `body`, which copies what it keeps.
+/// Calls `body` with the header fields in nghttp2's format. They are valid only during the call.
 func withFields<Result>(
     _ pairs: [(name: String, value: String)],
     _ body: (UnsafeBufferPointer<nghttp2_nv>) -> Result

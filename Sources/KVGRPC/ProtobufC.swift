@@ -13,8 +13,8 @@ extension MessageBuilder {
     }
 }
 
-/// Decodes a small message, and shows it to `body`.
-/// - Returns: nil = the bytes are no such message.
+/// Decodes a small message, and passes it to `body`.
+/// - Returns: the result of `body`, or nil if the bytes cannot be decoded.
 func unpack<Message, Result>(
     _ bytes: UnsafeRawBufferPointer,
     by function: (UnsafeMutablePointer<ProtobufCAllocator>?, Int, UnsafePointer<UInt8>?) -> UnsafeMutablePointer<

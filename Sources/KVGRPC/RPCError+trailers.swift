@@ -10,10 +10,10 @@ internal import KVWire
 
 /// How an error of proto/PROTOCOL.md looks to a gRPC client.
 extension RPCError {
-    /// What the message may have: clients take 8 KiB of header fields, and the details repeat it.
+    /// The size limit of the error message, in bytes. Clients accept 8 KiB of headers, and the message is sent twice.
     private static let longestMessage = 1000
 
-    /// The code, the message, `google.rpc.Status` with the reason, and when to try again.
+    /// The gRPC trailers: the status code, the message, a `google.rpc.Status` with the reason, and the retry delay.
     var trailers: [(name: String, value: String)] {
         var trailers = [
             ("grpc-status", String(code.rawValue)),
@@ -21,7 +21,7 @@ extension RPCError {
             ("grpc-status-details-bin", Data(details).base64EncodedString()),
         ]
         if reason == .indeterminate {
-            // A second attempt could take effect a second time.
+            // Forbid automatic retries, because the write could take effect twice.
             trailers.append(("grpc-retry-pushback-ms", "-1"))
         } else if retryAfterMilliseconds > 0 {
             trailers.append(("grpc-retry-pushback-ms", String(retryAfterMilliseconds)))
@@ -64,7 +64,7 @@ extension RPCError {
         return builder.pack(status)
     }
 
-    /// Printable ASCII but for `%` stays as it is.
+    /// Percent-encodes `%` and all bytes that are not printable ASCII.
     private static func percentEncoded(_ text: String) -> String {
         let digits = Array("0123456789ABCDEF".utf8)
         var encoded: [UInt8] = []
@@ -80,7 +80,7 @@ extension RPCError {
 }
 
 extension Reason {
-    /// Its name in `ErrorInfo`, as that message wants it: `notReady` is `NOT_READY`.
+    /// The reason in upper snake case, as `ErrorInfo` requires: `notReady` becomes `NOT_READY`.
     fileprivate var detail: String {
         "\(self)".reduce(into: "") { name, letter in
             if letter.isUppercase { name += "_" }

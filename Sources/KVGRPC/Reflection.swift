@@ -9,11 +9,11 @@ enum Reflection {
         var name: String
         /// The full names of its messages, enumerations, services and methods.
         var symbols: Set<String>
-        /// Its `FileDescriptorProto`.
+        /// The file's encoded `FileDescriptorProto`.
         var descriptor: [UInt8]
     }
 
-    /// The files of the set that `scripts/generate-proto.sh` makes.
+    /// The files of the descriptor set that `scripts/generate-proto.sh` makes.
     private static let files: [File] = PackageResources.services_protoset.withUnsafeBytes { bytes in
         unpack(bytes, by: standard__files__unpack) { set in
             UnsafeBufferPointer(start: set.file, count: set.n_file).compactMap { file in

@@ -1,6 +1,6 @@
 internal import CNghttp2
 
-/// What all sessions call, and how they behave.
+/// The callbacks and options that all nghttp2 sessions share.
 struct SessionCallbacks: @unchecked Sendable {
     let pointer: OpaquePointer?
     let options: OpaquePointer?
@@ -10,7 +10,7 @@ struct SessionCallbacks: @unchecked Sendable {
     private init() {
         var options: OpaquePointer?
         nghttp2_option_new(&options)
-        // Streams that have ended are kept only for priorities.
+        // nghttp2 retains closed streams only for priorities, which this server does not use.
         nghttp2_option_set_no_closed_streams(options, 1)
         self.options = options
 
@@ -63,12 +63,12 @@ struct SessionCallbacks: @unchecked Sendable {
 extension HTTP2Connection {
     static func of(_ user: UnsafeMutableRawPointer?) -> Unmanaged<HTTP2Connection> { .fromOpaque(user!) }
 
-    /// The frame begins a call; other HEADERS are a request's trailers.
+    /// Whether the frame opens a call. Other HEADERS frames are a request's trailers.
     fileprivate static func isRequest(_ frame: UnsafePointer<nghttp2_frame>) -> Bool {
         frame.pointee.hd.type == NGHTTP2_HEADERS.rawValue && frame.pointee.headers.cat == NGHTTP2_HCAT_REQUEST
     }
 
-    /// A frame is complete.
+    /// Handles a frame that has arrived completely.
     fileprivate func received(_ frame: UnsafePointer<nghttp2_frame>) {
         let header = frame.pointee.hd
         switch UInt32(header.type) {
