@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// Brings what connections hear to a client that is made after them.
+/// Forwards the shard map versions (epochs) that servers announce from the connections to the client. The connections
+/// are created first, so the client registers its handler later.
 final class Announcement: Sendable {
     private let handler = Mutex<(@Sendable (UInt64) -> Void)?>(nil)
 

@@ -5,33 +5,33 @@
 #endif
 public import NIOCore
 
-/// What can stand for the bytes of a key or of a value. Make your own types conform, to store them as they are.
-/// For `Codable` types there is ``JSONCoded``.
+/// A type that can be converted to and from the bytes of a key or value. Make your own types conform, to store them
+/// directly. For `Codable` types there is ``JSONCoded``.
 public protocol ByteRepresentable: Sendable {
-    /// What is stored.
+    /// The bytes to store.
     var bytes: [UInt8] { get }
-    /// Nil if the bytes stand for no such value.
+    /// Decodes a value from stored bytes. Returns nil if they are not a valid encoding.
     init?(bytes: [UInt8])
 }
 
 extension [UInt8]: ByteRepresentable {
-    /// Itself.
+    /// The array itself.
     public var bytes: [UInt8] { self }
-    /// Takes any bytes.
+    /// Creates an array of the bytes. This never fails.
     public init(bytes: [UInt8]) { self = bytes }
 }
 
 extension String: ByteRepresentable {
-    /// In UTF-8.
+    /// The string's UTF-8 encoding.
     public var bytes: [UInt8] { Array(utf8) }
     /// Nil if the bytes are not UTF-8.
     public init?(bytes: [UInt8]) { self.init(validating: bytes, as: UTF8.self) }
 }
 
 extension Data: ByteRepresentable {
-    /// The same bytes.
+    /// A copy of the data's bytes.
     public var bytes: [UInt8] { Array(self) }
-    /// Takes any bytes.
+    /// Copies the bytes. This never fails.
     public init(bytes: [UInt8]) { self.init(bytes) }
 }
 

@@ -3,13 +3,13 @@ internal import KVClient
 internal import KVWire
 internal import Synchronization
 
-/// A client's metrics through swift-metrics: docs/client.md lists them. Each is made once for each of its labels'
-/// values.
+/// Reports a client's metrics, which docs/client.md lists, through swift-metrics. It caches one metric object for each
+/// combination of label values.
 final class ClientMetrics: ClientObserver {
     private struct Name: Hashable {
         let metric: String
         let node: String
-        /// What else tells it from others of the metric.
+        /// The value of the metric's second label, such as the operation or the status code.
         let detail: String
     }
 
@@ -66,7 +66,7 @@ final class ClientMetrics: ClientObserver {
         if !isAllowed { exhaustions.increment() }
     }
 
-    /// - Parameter label: the detail's; nil = there is none.
+    /// - Parameter label: the name of the label whose value is `detail`, or nil if `node` is the only label.
     private func counter(_ metric: String, _ node: String, _ label: String? = nil, _ detail: String = "") -> Counter {
         let name = Name(metric: metric, node: node, detail: detail)
         return state.withLock { state in

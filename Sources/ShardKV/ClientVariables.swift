@@ -14,7 +14,7 @@ package struct ClientVariables: Sendable {
 
     package init(_ read: @escaping @Sendable (String) -> String?) { self.read = read }
 
-    /// Nil = not set, or empty.
+    /// The variable's value, or nil if it is unset or empty.
     private subscript(name: String) -> String? { read(name).flatMap { $0.isEmpty ? nil : $0 } }
 
     package func source() throws(ShardKVError) -> ShardMapSource? {
@@ -23,7 +23,7 @@ package struct ClientVariables: Sendable {
     }
 
     /// Fills in the files that `given` lacks.
-    /// - Returns: nil = neither asks for TLS.
+    /// - Returns: nil if neither `given` nor the environment enables TLS.
     package func tls(completing given: ShardKVClient.TLS?) -> ShardKVClient.TLS? {
         var tls = given ?? ShardKVClient.TLS()
         tls.authorities = tls.authorities ?? self["SHARDKV_TLS_CA"]
@@ -41,14 +41,15 @@ package struct ClientVariables: Sendable {
 }
 
 extension ShardKVClient.Configuration {
-    /// The defaults, with the cluster and credentials of the arguments, or else of the environment.
+    /// Creates a default configuration. The cluster and credentials come from the arguments, or else from the
+    /// environment.
     ///
     /// `SHARDKV_TLS_CERTIFICATE` and `SHARDKV_TLS_KEY` name the files of a client certificate.
     /// - Parameters:
-    ///   - url: such as `shardkv://a:9000,b:9000`. Nil = `SHARDKV_URL`, or else the map file in `SHARDKV_SHARDMAP`, or
-    ///     else `shardkv://127.0.0.1:9000`.
-    ///   - ca: the path of the CA's PEM file, which turns TLS on. Nil = `SHARDKV_TLS_CA`.
-    ///   - token: as `shardkv token` printed it. Nil = `SHARDKV_TOKEN`.
+    ///   - url: such as `shardkv://a:9000,b:9000`. The default is `SHARDKV_URL`, or else the map file in
+    ///     `SHARDKV_SHARDMAP`, or else `shardkv://127.0.0.1:9000`.
+    ///   - ca: the path of the CA's PEM file, which turns TLS on. The default is `SHARDKV_TLS_CA`.
+    ///   - token: a token that `shardkv token` printed. The default is `SHARDKV_TOKEN`.
     /// - Throws: INVALID_ARGUMENT for a malformed URL or token.
     public init(url: String? = nil, ca: String? = nil, token: String? = nil) throws(ShardKVError) {
         try self.init(url: url, ca: ca, token: token, variables: .ofProcess)

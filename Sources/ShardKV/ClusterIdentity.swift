@@ -1,11 +1,11 @@
 internal import KVWire
 internal import Synchronization
 
-/// Checks the identity of servers (R1). Each must be the node that was dialled, and belong to the cluster that the
-/// client met first.
+/// Checks the identity of servers (rule R1 in docs/replication.md). Each must be the node that was dialled, and belong
+/// to the cluster that the client met first.
 final class ClusterIdentity: Sendable {
     private let cluster = Mutex("")
-    /// Names that stand for addresses, behind which any node may be.
+    /// The bootstrap addresses. Any node may answer at these, so its name is not checked.
     private let seeds: Set<String>
 
     init(seeds: Set<String>) { self.seeds = seeds }

@@ -1,4 +1,4 @@
-/// A value with what is known about it.
+/// A value with its version and remaining time to live.
 public struct Entry: Hashable, Sendable {
     /// Identifies and orders the writes of a key. Each write has a greater version than the earlier ones, even after
     /// the key was deleted or has expired. So the version of a lock's entry is a fencing token. No entry has the
@@ -7,12 +7,12 @@ public struct Entry: Hashable, Sendable {
 
     /// The bytes that were set; may be empty.
     public let value: [UInt8]
-    /// What is left of the time to live, in whole milliseconds, rounded up; nil = never expires.
+    /// The remaining time to live, rounded up to whole milliseconds, or nil if the value never expires.
     public let ttl: Duration?
-    /// Which write of the key this is.
+    /// The version of the write that stored this value.
     public let version: Version
 
-    /// An entry as a store returns it; for stores of your own.
+    /// Creates an entry, for use in a custom ``KeyValueStore``.
     public init(value: [UInt8], ttl: Duration? = nil, version: Version) {
         self.value = value
         self.ttl = ttl

@@ -5,8 +5,8 @@ internal import Synchronization
 public final class HeldLock: Sendable {
     private let holder: LockHolder
     private let lease: LockLease
-    /// Renews the lock, and ends with the cause of its loss. It is no child task, because the renewals must go on while
-    /// a cancelled caller finishes its work.
+    /// The task that renews the lock. It returns an error if the lock is lost. It is not a child task, because the
+    /// renewals must go on while a cancelled caller finishes its work.
     fileprivate let renewals: Task<ShardKVError?, Never>
     fileprivate let isReleased = Atomic(false)
 
@@ -25,7 +25,7 @@ public final class HeldLock: Sendable {
     /// The value of the lock's key: the owner's name and a slash, if a name was given, and then a random suffix.
     public var owner: String { String(decoding: holder.owner, as: UTF8.self) }
 
-    /// False = the lock is lost, or released. It never becomes true again.
+    /// Whether the lock is still held. Once it is lost or released, this never becomes true again.
     public var isHeld: Bool { lease.isHeld }
 
     /// Releases the lock, also in a cancelled task. If the cluster cannot be reached, the lock expires. Further calls
@@ -67,7 +67,8 @@ extension KeyValueStore {
     /// Waits for a lock, and returns a handle to release later. The parameters are those of `withLock`.
     ///
     /// Prefer `withLock` where the work fits into a closure: a handle cancels nothing when its lock is lost.
-    /// - Throws: DEADLINE_EXCEEDED if another owner kept the lock for the whole wait; otherwise as `set`.
+    /// - Throws: DEADLINE_EXCEEDED if another owner kept the lock for the whole wait; otherwise the same errors as
+    ///   `set`.
     public func acquireLock(
         _ key: some ByteRepresentable,
         owner: String? = nil,
@@ -93,10 +94,11 @@ extension KeyValueStore {
     /// reentrant.
     /// - Parameters:
     ///   - key: the lock's key. Its value names the owner.
-    ///   - owner: a name for people, such as the host's. A random suffix follows it, so equal names exclude each other.
+    ///   - owner: a human-readable name, such as the host name. A random suffix is added, so callers with the same name
+    ///     still exclude each other.
     ///   - ttl: how long the lock outlives a holder that dies. Below 5 s, a failover may cost the holder its lock.
-    ///   - wait: how long to wait for the lock; zero = try once; nil = for ever.
-    ///   - durability: what the lock needs of the disks; nil = as the store is configured.
+    ///   - wait: how long to wait for the lock. Zero tries once, and nil waits indefinitely.
+    ///   - durability: the durability level of the lock's writes, or nil for the store's default.
     ///   - body: runs in a child task.
     /// - Returns: what `body` returns.
     /// - Throws: DEADLINE_EXCEEDED if another owner kept the lock for the whole wait; ABORTED if the lock was lost
@@ -129,7 +131,7 @@ extension KeyValueStore {
     }
 }
 
-/// The calls of one owner of a lock.
+/// Acquires, renews and releases a lock for one owner.
 ///
 /// The primary starts a time to live when it executes a request, and its answer may come much later. So the holder
 /// counts its time from the moment at which it sent the request.
@@ -144,7 +146,7 @@ private struct LockHolder: Sendable {
     let durability: WriteOptions.Durability?
     let owner: [UInt8]
 
-    /// The part of the time to live that the holder uses. The rest is its time to stop.
+    /// The part of the time to live on which the holder relies. The remainder gives it time to stop its work.
     private var usable: Duration { ttl * 0.9 }
     private var renewalInterval: Duration { ttl / 4 }
 
@@ -161,7 +163,7 @@ private struct LockHolder: Sendable {
                 let outcome: LockClaim.Outcome
                 do { outcome = try await store.claim(claim, options: CallOptions(durability: durability)) } catch {
                     mayOwn = mayOwn || error.isIndeterminate
-                    // A cluster that has never answered may be the wrong one.
+                    // Fail fast if the cluster has never answered, because its address may be wrong.
                     guard ticket != 0 || mayOwn else { throw error }
                     try await retries.pause(after: error, until: end)
                     continue
@@ -188,7 +190,7 @@ private struct LockHolder: Sendable {
     }
 
     /// After a long wait the holder cannot know when the lock became its own, so it renews the lock first.
-    /// - Returns: nil = the caller must ask for the lock again.
+    /// - Returns: nil if the caller must ask for the lock again.
     private func confirm(_ token: Entry.Version, sent: ContinuousClock.Instant) async throws(ShardKVError) -> LockLease?
     {
         if .now < sent + renewalInterval { return LockLease(token: token, end: sent + usable) }
@@ -203,7 +205,7 @@ private struct LockHolder: Sendable {
     }
 
     /// Renews the lock until it is lost, or the task is cancelled.
-    /// - Returns: why it is lost; nil = the task was cancelled.
+    /// - Returns: the reason why the lock was lost, or nil if the task was cancelled.
     func keep(_ lock: LockLease) async -> ShardKVError? {
         var (retries, cause) = (Retries(), Self.notRenewed)
         while true {
@@ -218,15 +220,15 @@ private struct LockHolder: Sendable {
                 lock.extend(until: sent + usable)
                 retries = Retries()
             } catch {
-                // Whatever the error is, the lock is held until its time is over.
+                // Retry after any error, because the lock stays held until its lease expires.
                 cause = "it could not be renewed: \(error)"
                 try? await retries.pause(after: ShardKVError(.unavailable, cause), until: lock.heldUntil)
             }
         }
     }
 
-    /// Also in a cancelled task. A lock that cannot be released expires.
-    /// - Returns: whether the caller was the owner; nil = unknown.
+    /// Releases the lock, even in a cancelled task. If the release fails, the lock expires by itself.
+    /// - Returns: whether the caller was still the owner, or nil if the request failed.
     func release() async -> Bool? {
         await Task { try? await store.delete(key, if: .value(owner), durability: durability) }.value
     }

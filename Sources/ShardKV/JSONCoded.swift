@@ -12,7 +12,7 @@
 public struct JSONCoded<Value: Codable & Sendable>: ByteRepresentable {
     /// The value itself.
     public let value: Value
-    /// Its JSON, in UTF-8.
+    /// The value's JSON encoding, in UTF-8.
     public let bytes: [UInt8]
 
     /// Encodes a value with the defaults of `JSONEncoder`, but with sorted keys, so that conditions can compare it.
@@ -35,7 +35,7 @@ public struct JSONCoded<Value: Codable & Sendable>: ByteRepresentable {
 
 extension KeyValueStore {
     /// The value of a key, decoded from JSON; nil if it has none.
-    /// - Throws: FAILED_PRECONDITION if the value is not the JSON of this type; otherwise as `get`.
+    /// - Throws: FAILED_PRECONDITION if the value is not the JSON of this type; otherwise the same errors as `get`.
     public func get<Value: Codable & Sendable>(
         _ key: some ByteRepresentable,
         json type: Value.Type,
@@ -45,7 +45,7 @@ extension KeyValueStore {
     }
 
     /// Stores a value as JSON. See ``JSONCoded``.
-    /// - Throws: INVALID_ARGUMENT if the value cannot be encoded; otherwise as `set`.
+    /// - Throws: INVALID_ARGUMENT if the value cannot be encoded; otherwise the same errors as `set`.
     public func set(
         _ key: some ByteRepresentable,
         json value: some Codable & Sendable,

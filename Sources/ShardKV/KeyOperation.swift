@@ -1,15 +1,15 @@
 /// One operation on one key, alone or as a step of a ``Transaction``.
 public struct KeyOperation: Hashable, Sendable {
-    /// What an operation does. A `ttl` is above zero, in whole milliseconds (a part of one counts as one); nil = for
-    /// ever.
+    /// The kind of operation. A `ttl` must be positive, and is rounded up to whole milliseconds. With a nil `ttl` the
+    /// value never expires.
     public enum Action: Hashable, Sendable {
         /// Reads the key. Only in a transaction.
         case get
-        /// Stores a value. With `keepsTTL`, `ttl` counts only for a key without a value.
+        /// Stores a value. With `keepsTTL`, `ttl` applies only to a key without a value.
         case set([UInt8], ttl: Duration?, keepsTTL: Bool)
         /// Removes the value.
         case delete
-        /// Adds to a counter, unless the sum would pass the limit. `ttl` counts only for a new counter.
+        /// Adds to a counter, unless the sum would pass the limit. `ttl` applies only to a new counter.
         case increment(by: Int64, limit: Int64?, ttl: Duration?)
         /// Gives a value a new time to live.
         case touch(ttl: Duration?)
@@ -17,13 +17,13 @@ public struct KeyOperation: Hashable, Sendable {
 
     /// The key: 1 byte to 64 KiB.
     public var key: [UInt8]
-    /// What to do with it.
+    /// The action to perform on the key.
     public var action: Action
-    /// What has to be in place. A get and an increment take none.
+    /// The condition that the key must meet. It must be `.none` for a get or an increment.
     public var condition = WriteOptions.Condition.none
-    /// Whether the result has the value that the key had before. It may have 1 MiB. An increment returns none.
+    /// Whether the outcome includes the key's previous value, which is limited to 1 MiB. An increment returns no value.
     public var returnsValue = false
-    /// Whether the result of a set has the new version. The replicating client needs false.
+    /// Whether the outcome of a set includes the new version. `replicatesSets` applies only if this is false.
     public var returnsVersion = true
 
     /// Reads a key in a transaction.
@@ -74,7 +74,7 @@ public struct KeyOperation: Hashable, Sendable {
         KeyOperation(key: key.bytes, action: .touch(ttl: ttl), condition: condition, returnsValue: returnsValue)
     }
 
-    /// A set that asks for nothing, so that the client may replicate it.
+    /// A set without a condition or a result, which the client may therefore send to all replicas at once.
     static func plainSet(_ key: [UInt8], _ value: [UInt8], ttl: Duration?) -> KeyOperation {
         KeyOperation(key: key, action: .set(value, ttl: ttl, keepsTTL: false), returnsVersion: false)
     }
@@ -94,7 +94,7 @@ extension KeyOperation {
         }
     }
 
-    /// On the wire a TTL of 0 means "never expires".
+    /// Rejects a TTL that is not positive. On the wire, 0 would mean "never expires".
     package static func check(ttl: Duration?) throws(ShardKVError) {
         if let ttl, ttl <= .zero {
             throw ShardKVError(.invalidArgument, "the TTL must be above 0, not \(ttl); without one a value stays")
@@ -109,22 +109,22 @@ extension WriteOptions.Condition {
 }
 
 extension KeyOperation {
-    /// What became of an operation.
+    /// The result of an operation.
     public struct Outcome: Hashable, Sendable {
-        /// The condition did not hold, or the counter's limit refused. Nothing has changed.
+        /// Whether the condition failed or the counter would have passed its limit. If so, nothing has changed.
         public var isRefused: Bool
-        /// The key had a value before. A set says so only with `returnsValue`.
+        /// Whether the key had a value before. A set reports this only with `returnsValue`.
         public var wasFound: Bool
         /// The value that the key had before. Nil if it had none, or without `returnsValue`.
         public var value: [UInt8]?
         /// The version of the key's value afterwards. Nil if it has none, or without `returnsVersion`.
         public var version: Entry.Version?
-        /// After an increment: the counter.
+        /// The counter's value after an increment.
         public var counter: Int64
-        /// After an increment or a get: what is left of the time to live; nil = never expires.
+        /// The remaining time to live after an increment or a get, or nil if the value never expires.
         public var ttl: Duration?
 
-        /// An outcome as a store returns it; for stores of your own.
+        /// Creates an outcome, for use in a custom ``KeyValueStore``.
         public init(
             isRefused: Bool = false,
             wasFound: Bool = false,

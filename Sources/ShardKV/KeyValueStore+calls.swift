@@ -1,8 +1,8 @@
 extension KeyValueStore {
-    /// The value of a key; nil if it has none, or its time to live is over.
+    /// The value of a key; nil if it has none, or it has expired.
     ///
     /// ``ReadOptions`` explains the options.
-    /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise an error of a read, see `ShardKVError`.
+    /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise a read error, see `ShardKVError`.
     public func get(
         _ key: some ByteRepresentable,
         staleAllowed: Bool = false,
@@ -14,7 +14,7 @@ extension KeyValueStore {
     }
 
     /// The value of a key as text, `Data`, or a type of your own; nil if it has none.
-    /// - Throws: FAILED_PRECONDITION if the value stands for nothing of this type; otherwise as `get`.
+    /// - Throws: FAILED_PRECONDITION if the value cannot be decoded as this type; otherwise the same errors as `get`.
     public func get<Value: ByteRepresentable>(
         _ key: some ByteRepresentable,
         as type: Value.Type,
@@ -27,7 +27,7 @@ extension KeyValueStore {
     }
 
     /// Whether a key has a value. The value is not transferred.
-    /// - Throws: as `get`.
+    /// - Throws: the same errors as `get`.
     public func exists(
         _ key: some ByteRepresentable,
         staleAllowed: Bool = false,
@@ -37,8 +37,8 @@ extension KeyValueStore {
         return try await getEntry(key.bytes, options: options) != nil
     }
 
-    /// The value of a key with its version and the rest of its time to live; nil if it has none.
-    /// - Throws: as `get`.
+    /// The value of a key with its version and its remaining time to live; nil if it has none.
+    /// - Throws: the same errors as `get`.
     public func getEntry(
         _ key: some ByteRepresentable,
         staleAllowed: Bool = false,
@@ -51,7 +51,7 @@ extension KeyValueStore {
 }
 
 extension ByteRepresentable {
-    /// - Throws: FAILED_PRECONDITION if the bytes stand for no value of this type.
+    /// - Throws: FAILED_PRECONDITION if the bytes cannot be decoded as this type.
     static func decode(_ bytes: [UInt8]?) throws(ShardKVError) -> Self? {
         guard let bytes else { return nil }
         if let value = Self(bytes: bytes) { return value }

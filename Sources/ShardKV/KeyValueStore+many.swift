@@ -1,4 +1,4 @@
-/// Calls with many keys. Each key is a call of its own, with its own outcome, at its place. They are no transaction.
+/// Batch calls. Each key is a separate call, and the results are in the order of the input. A batch is not atomic.
 extension KeyValueStore {
     /// The values of many keys; see `get`.
     public func getMany(
@@ -11,7 +11,7 @@ extension KeyValueStore {
         return await getMany(keys.map(\.bytes), options: options)
     }
 
-    /// Stores many values; see `set`. Of two for one key either may be the last.
+    /// Stores many values; see `set`. If a key appears twice, either value may win.
     public func setMany(
         _ items: [ShardKVClient.Item],
         durability: WriteOptions.Durability? = nil,
@@ -50,7 +50,7 @@ extension KeyValueStore {
         _ elements: [Element],
         _ call: @escaping @Sendable (Element) async throws(ShardKVError) -> Output
     ) async -> [Result<Output, ShardKVError>] {
-        // As many calls are under way at once.
+        // The maximum number of concurrent calls.
         let window = 1024
         var results = [Result<Output, ShardKVError>?](repeating: nil, count: elements.count)
         await withTaskGroup(of: (Int, Result<Output, ShardKVError>).self) { group in
@@ -75,17 +75,17 @@ extension ShardKVClient {
         public var key: [UInt8]
         /// The value.
         public var value: [UInt8]
-        /// How long it lives, above zero; nil = for ever.
+        /// The time to live, which must be positive, or nil if the value never expires.
         public var ttl: Duration?
 
-        /// A value for a key.
+        /// Creates an item from raw bytes.
         public init(key: [UInt8], value: [UInt8], ttl: Duration? = nil) {
             self.key = key
             self.value = value
             self.ttl = ttl
         }
 
-        /// A value for a key.
+        /// Creates an item from strings, `Data`, or other ``ByteRepresentable`` types.
         public init(key: some ByteRepresentable, value: some ByteRepresentable, ttl: Duration? = nil) {
             self.init(key: key.bytes, value: value.bytes, ttl: ttl)
         }

@@ -1,11 +1,12 @@
 /// The writes of one key. Each is one call to the key's primary, and takes effect once.
 ///
-/// In all of them, `ttl` is above zero, and nil = for ever. `durability` and `timeout` are nil = as the store is
-/// configured. A call that throws with `isIndeterminate` may have happened: read the key to learn it.
+/// A `ttl` must be positive, or nil for a value that never expires. A nil `durability` or `timeout` selects the store's
+/// default. A write that throws with `isIndeterminate` may have taken effect: read the key to find out.
 extension KeyValueStore {
-    /// Stores a value, in place of the one before and its time to live. `set(_:_:options:)` also returns its version.
+    /// Stores a value, replacing the previous value and its time to live. `set(_:_:options:)` also returns the new
+    /// version.
     /// - Throws: INVALID_ARGUMENT for an empty key, a TTL that is not above zero, or a key or value that is too large;
-    ///   otherwise an error of a write, see ``ShardKVError``.
+    ///   otherwise a write error, see ``ShardKVError``.
     public func set(
         _ key: some ByteRepresentable,
         _ value: some ByteRepresentable,
@@ -21,8 +22,8 @@ extension KeyValueStore {
     /// // Changes a session, unless it has ended. Its time to live stays.
     /// let version = try await store.set(id, cart, options: WriteOptions(keepsTTL: true, if: .present))
     /// ```
-    /// - Returns: the new entry's version; nil = the condition did not hold, and nothing has changed.
-    /// - Throws: INVALID_ARGUMENT for the version 0; otherwise as `set` without a condition.
+    /// - Returns: the new entry's version, or nil if the condition did not hold, and nothing has changed.
+    /// - Throws: INVALID_ARGUMENT for the version 0; otherwise the same errors as `set` without a condition.
     public func set(
         _ key: some ByteRepresentable,
         _ value: some ByteRepresentable,
@@ -34,8 +35,8 @@ extension KeyValueStore {
     }
 
     /// Stores a value if the key has none.
-    /// - Returns: the new entry's version; nil = the key has a value.
-    /// - Throws: as `set`.
+    /// - Returns: the new entry's version, or nil if the key has a value.
+    /// - Throws: the same errors as `set`.
     public func setIfAbsent(
         _ key: some ByteRepresentable,
         _ value: some ByteRepresentable,
@@ -51,8 +52,8 @@ extension KeyValueStore {
     }
 
     /// Stores a value if nobody has written the key since `version`.
-    /// - Returns: the new entry's version; nil = another version is in place, or none.
-    /// - Throws: INVALID_ARGUMENT for the version 0; otherwise as `set` without a condition.
+    /// - Returns: the new entry's version, or nil if the key has another version or no value.
+    /// - Throws: INVALID_ARGUMENT for the version 0; otherwise the same errors as `set` without a condition.
     public func set(
         _ key: some ByteRepresentable,
         _ value: some ByteRepresentable,
@@ -66,8 +67,8 @@ extension KeyValueStore {
     }
 
     /// Replaces a value if it is the expected one.
-    /// - Returns: false = the key has another value, or none.
-    /// - Throws: as `set`.
+    /// - Returns: false if the key has another value, or none.
+    /// - Throws: the same errors as `set`.
     public func compareAndSet(
         _ key: some ByteRepresentable,
         expected: some ByteRepresentable,
@@ -79,13 +80,14 @@ extension KeyValueStore {
         try await !perform(.set(key, value, ttl: ttl, if: .equals(expected)), durability, timeout).isRefused
     }
 
-    /// Stores a value, and returns the one before.
+    /// Stores a value, and returns the previous value.
     /// ```swift
     /// // An idempotency key: nil for the first caller, and the first caller's value for all others.
     /// let earlier = try await store.getAndSet(key, receipt, ttl: .seconds(86_400), if: .absent)
     /// ```
-    /// - Returns: the value that the key had, whether or not the condition held; nil = it had none.
-    /// - Throws: RESOURCE_EXHAUSTED if that value has more than 1 MiB, and then nothing is written; otherwise as `set`.
+    /// - Returns: the value that the key had, whether or not the condition held, or nil if it had none.
+    /// - Throws: RESOURCE_EXHAUSTED if that value has more than 1 MiB, and then nothing is written; otherwise the same
+    ///   errors as `set`.
     public func getAndSet(
         _ key: some ByteRepresentable,
         _ value: some ByteRepresentable,
@@ -100,8 +102,8 @@ extension KeyValueStore {
     }
 
     /// Removes a key's value. Of concurrent callers, only one gets true.
-    /// - Returns: whether it removed a value. False = the key had none, or the condition did not hold.
-    /// - Throws: INVALID_ARGUMENT for an empty or too large key, or the version 0; otherwise an error of a write, see
+    /// - Returns: whether a value was removed. It is false if the key had no value, or the condition did not hold.
+    /// - Throws: INVALID_ARGUMENT for an empty or too large key, or the version 0; otherwise a write error, see
     ///   ``ShardKVError``.
     @discardableResult
     public func delete(
@@ -115,8 +117,8 @@ extension KeyValueStore {
     }
 
     /// Removes a key's value if nobody has written the key since `version`.
-    /// - Returns: false = another version is in place, or none.
-    /// - Throws: as `delete`.
+    /// - Returns: false if the key has another version or no value.
+    /// - Throws: the same errors as `delete`.
     public func delete(
         _ key: some ByteRepresentable,
         ifVersion version: Entry.Version,
@@ -127,7 +129,8 @@ extension KeyValueStore {
     }
 
     /// Removes a key's value, and returns it. Of concurrent callers, only one gets it.
-    /// - Throws: RESOURCE_EXHAUSTED if the value has more than 1 MiB, and then it stays; otherwise as `delete`.
+    /// - Throws: RESOURCE_EXHAUSTED if the value has more than 1 MiB, and then it stays; otherwise the same errors as
+    ///   `delete`.
     public func getAndDelete(
         _ key: some ByteRepresentable,
         durability: WriteOptions.Durability? = nil,
@@ -137,8 +140,8 @@ extension KeyValueStore {
     }
 
     /// Gives a key's value a new time to live, and so a new version. It never revives a key.
-    /// - Returns: false = the key has no value, or the condition did not hold.
-    /// - Throws: as `set`.
+    /// - Returns: false if the key has no value, or the condition did not hold.
+    /// - Throws: the same errors as `set`.
     @discardableResult
     public func touch(
         _ key: some ByteRepresentable,
@@ -156,7 +159,7 @@ extension KeyValueStore {
     /// // A sliding session: it ends 30 minutes after its last use, and a logout is final.
     /// guard let session = try await store.getAndTouch(id, ttl: .seconds(1800)) else { return login() }
     /// ```
-    /// - Throws: RESOURCE_EXHAUSTED if the value has more than 1 MiB; otherwise as `set`.
+    /// - Throws: RESOURCE_EXHAUSTED if the value has more than 1 MiB; otherwise the same errors as `set`.
     public func getAndTouch(
         _ key: some ByteRepresentable,
         ttl: Duration?,
@@ -167,7 +170,8 @@ extension KeyValueStore {
     }
 
     /// `getAndTouch` for text, `Data`, or a type of your own.
-    /// - Throws: FAILED_PRECONDITION if the value stands for nothing of this type; otherwise as `getAndTouch`.
+    /// - Throws: FAILED_PRECONDITION if the value cannot be decoded as this type; otherwise the same errors as
+    ///   `getAndTouch`.
     public func getAndTouch<Value: ByteRepresentable>(
         _ key: some ByteRepresentable,
         as type: Value.Type,
@@ -180,10 +184,10 @@ extension KeyValueStore {
 
     /// Adds to a counter: a whole number of 64 bits in decimal text. A key without a value counts as 0.
     ///
-    /// `ttl` counts only for a new counter. One that exists keeps its time to live.
+    /// `ttl` applies only to a new counter. An existing counter keeps its time to live.
     /// - Returns: the sum.
-    /// - Throws: FAILED_PRECONDITION if the value is not such a number, OUT_OF_RANGE if the sum is not; otherwise as
-    ///   `set`.
+    /// - Throws: FAILED_PRECONDITION if the value is not such a number, OUT_OF_RANGE if the sum is not; otherwise the
+    ///   same errors as `set`.
     @discardableResult
     public func increment(
         _ key: some ByteRepresentable,
@@ -200,8 +204,8 @@ extension KeyValueStore {
     /// let quota = try await store.increment("calls:eve", limit: 100, ttl: .seconds(60))
     /// if quota.isRefused { return tooManyRequests(retryAfter: quota.ttl) }
     /// ```
-    /// - Returns: whether the limit refused, the counter afterwards, and what is left of its time to live.
-    /// - Throws: as `increment` without a limit.
+    /// - Returns: whether the limit prevented the increment, the counter's value, and its remaining time to live.
+    /// - Throws: the same errors as `increment` without a limit.
     public func increment(
         _ key: some ByteRepresentable,
         by amount: Int64 = 1,

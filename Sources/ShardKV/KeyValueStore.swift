@@ -1,15 +1,15 @@
-/// What a program needs of a ShardKV cluster. ``ShardKVClient`` is one; in tests `InMemoryStore` of the product
-/// `ShardKVTesting` takes its place.
+/// The interface of a ShardKV cluster. ``ShardKVClient`` implements it, and `InMemoryStore` from `ShardKVTesting`
+/// replaces the client in tests.
 ///
-/// Programs call `get`, `set`, `increment`, `transact`, `scan`, `watch`, `withLock` and their like. Those are made of
-/// the requirements below, for every store. Each requirement may also throw an error of a read or of a write, see
+/// Programs call `get`, `set`, `increment`, `transact`, `scan`, `watch`, `withLock` and similar methods, which
+/// extensions build on the requirements below. Each requirement may also throw an error of a read or of a write, see
 /// ``ShardKVError``.
 public protocol KeyValueStore: Sendable {
-    /// The value of a key; nil if it has none, or its time to live is over.
+    /// The value of a key; nil if it has none, or it has expired.
     /// - Throws: INVALID_ARGUMENT for an empty or too large key.
     func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]?
 
-    /// The value of a key with its version and the rest of its time to live; nil if it has none.
+    /// The value of a key with its version and its remaining time to live; nil if it has none.
     /// - Throws: INVALID_ARGUMENT for an empty or too large key.
     func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry?
 
@@ -21,7 +21,7 @@ public protocol KeyValueStore: Sendable {
 
     /// Runs a transaction.
     /// - Throws: INVALID_ARGUMENT for keys of different shards, for no key, or for a list of more than 128 items;
-    ///   otherwise as `perform`.
+    ///   otherwise the same errors as `perform`.
     func commit(_ transaction: Transaction, options: CallOptions) async throws(ShardKVError) -> Transaction.Outcome
 
     /// Asks for a lock once. The timeout counts from the end of the claim's wait.

@@ -1,8 +1,8 @@
-/// One request for a lock; for stores of your own. Programs call `withLock`.
+/// One request for a lock. Only a custom ``KeyValueStore`` needs this type; applications call `withLock`.
 public struct LockClaim: Hashable, Sendable {
-    /// What became of a claim.
+    /// The result of a claim.
     public enum Outcome: Hashable, Sendable {
-        /// The key's value is the owner now, with this version.
+        /// The caller holds the lock. The fencing token is the version of the lock's key.
         case granted(token: Entry.Version)
         /// Another owner had the lock for the whole wait. The ticket keeps the caller's place in the queue.
         case refused(owner: [UInt8], ticket: UInt64)
@@ -10,16 +10,16 @@ public struct LockClaim: Hashable, Sendable {
 
     /// The lock's key.
     public let key: [UInt8]
-    /// Not empty, and different for each caller.
+    /// The value that identifies the owner. It must be non-empty and unique to the caller.
     public let owner: [UInt8]
-    /// Counts from the moment at which the caller gets the lock.
+    /// The lock's time to live, counted from the moment at which it is granted.
     public let ttl: Duration
     /// How long to wait for the lock: 0 to 10 s.
     public let wait: Duration
-    /// That of the caller's last outcome; 0 = it has none. The least ticket gets the lock first.
+    /// The queue ticket from the caller's previous refusal, or 0 at first. The lowest ticket gets the lock first.
     public let ticket: UInt64
 
-    /// A claim with these parts.
+    /// Creates a claim.
     package init(key: [UInt8], owner: [UInt8], ttl: Duration, wait: Duration, ticket: UInt64) {
         (self.key, self.owner, self.ttl, self.wait, self.ticket) = (key, owner, ttl, wait, ticket)
     }

@@ -1,15 +1,15 @@
 /// How a key is read.
 public struct ReadOptions: Hashable, Sendable {
-    /// Accepts the first replica's own record, which may be out of date. Use it when no replica can give a current one.
+    /// Whether to accept a replica's local value, which may be stale. Use it when no replica can give a current value.
     public var staleAllowed: Bool
-    /// Ask a second replica while the first takes unusually long; nil = as the store is configured.
+    /// Whether to ask a second replica when the first is unusually slow, or nil for the store's default.
     public var isHedged: Bool?
-    /// The timeout of the whole call. Nil = as the store is configured.
+    /// The timeout of the whole call, or nil for the store's default.
     public var timeout: Duration?
     /// Returns an empty value in place of the key's. Use it to read only the version and the time to live.
     public var omitsValue: Bool
 
-    /// The defaults, but for what is given.
+    /// Creates read options.
     public init(staleAllowed: Bool = false, isHedged: Bool? = nil, timeout: Duration? = nil, omitsValue: Bool = false) {
         self.omitsValue = omitsValue
         self.staleAllowed = staleAllowed
@@ -20,45 +20,47 @@ public struct ReadOptions: Hashable, Sendable {
 
 /// How a key is written.
 public struct WriteOptions: Hashable, Sendable {
-    /// What has to be in place for a write to happen.
+    /// A condition that the key must meet for a write to take effect.
     public enum Condition: Hashable, Sendable {
-        /// Anything.
+        /// The write is unconditional.
         case none
-        /// No value.
+        /// The key must have no value.
         case absent
-        /// Any value.
+        /// The key must have a value.
         case present
-        /// The value of this version. The version 0 is INVALID_ARGUMENT.
+        /// The key's value must have this version. Version 0 fails with INVALID_ARGUMENT.
         case version(Entry.Version)
-        /// This value.
+        /// The key must have this value.
         case value([UInt8])
 
-        /// This value, given as text, `Data`, or a type of your own.
+        /// The key must have this value, given as text, `Data`, or a type of your own.
         public static func equals(_ value: some ByteRepresentable) -> Condition { .value(value.bytes) }
     }
 
-    /// The least that a write needs of the disks. At each level it returns when all replicas have it.
+    /// The minimum durability of a write. At every level, the write returns only when all replicas have it.
     public enum Durability: String, CaseIterable, Sendable {
-        /// It needs no disk, and waits for none.
+        /// The write needs no disk, and does not wait for one.
         case memory
-        /// It is on the disks within a second. It fails with FAILED_PRECONDITION if a replica has no data directory.
+        /// The write reaches the disks within a second. It fails with FAILED_PRECONDITION if a replica has no data
+        /// directory.
         case logged
-        /// It returns when it is on the disks. It fails if a replica has no disk, or one that fails.
+        /// The write returns when it is on all replicas' disks. It fails if a replica has no disk or a failing one.
         case durable
     }
 
-    /// How long the value lives, in whole milliseconds (a part of one counts as one), above zero; nil = for ever.
+    /// The time to live, which must be positive and is rounded up to whole milliseconds. If it is nil, the value never
+    /// expires.
     public var ttl: Duration?
-    /// A key that has a value keeps its time to live. Then `ttl` counts only for a key without a value.
+    /// Whether an existing value's time to live is kept. If so, `ttl` applies only to a key without a value.
     public var keepsTTL: Bool
-    /// What has to be in place.
+    /// The condition that the key must meet.
     public var condition: Condition
-    /// What it needs of the disks; nil = as the store is configured.
+    /// The write's durability level, or nil for the store's default.
     public var durability: Durability?
-    /// The timeout of the whole call. Nil = as the store is configured.
+    /// The timeout of the whole call, or nil for the store's default.
     public var timeout: Duration?
 
-    /// The defaults, but for what is given.
+    /// Creates write options.
     public init(
         ttl: Duration? = nil,
         keepsTTL: Bool = false,
@@ -74,14 +76,14 @@ public struct WriteOptions: Hashable, Sendable {
     }
 }
 
-/// What every write takes, whatever it does.
+/// The options that all kinds of writes have in common.
 public struct CallOptions: Hashable, Sendable {
-    /// What the write needs of the disks; nil = as the store is configured.
+    /// The write's durability level, or nil for the store's default.
     public var durability: WriteOptions.Durability?
-    /// The timeout of the whole call. Nil = as the store is configured.
+    /// The timeout of the whole call, or nil for the store's default.
     public var timeout: Duration?
 
-    /// The defaults, but for what is given.
+    /// Creates call options.
     public init(durability: WriteOptions.Durability? = nil, timeout: Duration? = nil) {
         self.durability = durability
         self.timeout = timeout

@@ -1,9 +1,9 @@
 internal import KVWire
 
-/// The same calls by way of one node: no routing, no other node, no retry. To look into a cluster.
+/// A client that sends every call to one node, without routing, failover or retries. Use it to inspect a cluster.
 ///
-/// The node answers as it does for every client: a read finds the newest value, and a write reaches all replicas. What
-/// the node itself has of a key tells a read with `staleAllowed`.
+/// The node answers as it does for every client: a read finds the newest value, and a write reaches all replicas. To
+/// see the node's local copy of a key, read with `staleAllowed`.
 public struct ReplicaClient: KeyValueStore {
     let client: ShardKVClient
     /// The node's name in the shard map.

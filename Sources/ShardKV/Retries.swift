@@ -1,8 +1,8 @@
-/// The pauses of a scan, a watch or a lock, which go on after a call has failed.
+/// The exponential backoff with which scans, watches and locks retry failed calls.
 struct Retries {
     private var count = 0
 
-    /// Waits for a random part of 20 ms, 40 ms … up to 1.3 s, and not beyond `end`.
+    /// Sleeps for a random time, but not beyond `end`. The upper limit doubles with each retry, from 20 ms to 1.3 s.
     /// - Throws: `error` if it is not temporary, or if `end` has passed; CANCELLED if the task is cancelled.
     mutating func pause(after error: ShardKVError, until end: ContinuousClock.Instant?) async throws(ShardKVError) {
         guard error.isTemporary, end.map({ .now < $0 }) ?? true else { throw error }
@@ -15,13 +15,13 @@ struct Retries {
 extension ShardKVError {
     package static var cancelled: ShardKVError { ShardKVError(.cancelled, "the call was cancelled") }
 
-    /// No node of the client's cluster has answered, but a server that the client refuses has.
+    /// Whether no node of the client's cluster has answered, while at least one address led to the wrong server.
     private var isClusterReplaced: Bool {
         replicaFailures.contains(where: \.isWrongPeer)
             && replicaFailures.allSatisfy { $0.code == .unavailable && !$0.isTransient }
     }
 
-    /// The same call may succeed later, without anybody's help.
+    /// Whether a retry may succeed without an operator's intervention.
     var isTemporary: Bool {
         switch code {
         case .unavailable: !isClusterReplaced

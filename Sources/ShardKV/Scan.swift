@@ -1,18 +1,18 @@
-/// The keys with a prefix, of the whole cluster and in no order. It reads a page at a time, as it is iterated.
+/// An unordered sequence of all keys in the cluster that have a prefix. It fetches one page at a time during iteration.
 ///
-/// A key that has a value from the beginning to the end comes at least once. After a failover or a move, keys may come
-/// again. A scan is no snapshot: keys that are written meanwhile may come or not.
+/// A key that exists throughout the scan is returned at least once. After a failover or a shard move, keys may be
+/// returned again. A scan is not a snapshot: keys that are written meanwhile may or may not appear.
 public struct Scan: AsyncSequence, Sendable {
     /// One key of a scan.
     public struct Item: Hashable, Sendable {
         /// The key.
         public let key: [UInt8]
-        /// Its value, version and time to live. The value is empty in a scan without values.
+        /// The key's value, version and time to live. The value is empty in a scan without values.
         public let entry: Entry
-        /// The size of its value, also in a scan without values.
+        /// The size of the value in bytes, even in a scan without values.
         public let valueBytes: Int
 
-        /// An item as a store returns it; for stores of your own.
+        /// Creates an item, for use in a custom ``KeyValueStore``.
         public init(key: [UInt8], entry: Entry, valueBytes: Int) {
             self.key = key
             self.entry = entry
@@ -20,43 +20,44 @@ public struct Scan: AsyncSequence, Sendable {
         }
     }
 
-    /// What a scan reads, and how far it has come; for stores of your own.
+    /// The parameters and progress of a scan, for use in a custom ``KeyValueStore``.
     public struct Position: Hashable, Sendable {
-        /// Empty = all keys.
+        /// The prefix of the keys to return. An empty prefix matches all keys.
         public let prefix: [UInt8]
-        /// False = only the keys, and the sizes of their values.
+        /// Whether to return the values. If false, only the keys and the sizes of their values are returned.
         public let withValues: Bool
-        /// Empty = the beginning. Otherwise it has a meaning only for the store.
+        /// The store's opaque page token, which is empty for the first page.
         public var token: [UInt8] = []
         /// The shard of the next page.
         var shard = 1
     }
 
-    /// One answer of a store; for stores of your own.
+    /// One page of results, for use in a custom ``KeyValueStore``.
     public struct Page: Sendable {
-        /// May be empty, also before the end.
+        /// The page's keys. Any page may be empty, not only the last one.
         public var items: [Item]
-        /// Nil = this is the last page.
+        /// The position of the next page, or nil if this is the last page.
         public var next: Position?
 
-        /// A page with these parts.
+        /// Creates a page.
         public init(items: [Item], next: Position?) {
             self.items = items
             self.next = next
         }
     }
 
-    /// Goes through a scan once.
+    /// Iterates over the keys of a scan.
     public struct AsyncIterator: AsyncIteratorProtocol {
-        /// How long a scan that has begun tries to read a page.
-        private static let patience = Duration.seconds(30)
+        /// How long a scan retries each page after the first.
+        private static let retryTimeout = Duration.seconds(30)
 
         fileprivate let scan: Scan
         fileprivate var position: Position?
         fileprivate var items: ArraySlice<Item> = []
 
-        /// The next key; nil = the scan is complete.
-        /// - Throws: an error of a read, see ``ShardKVError``. After the first page, only if it lasts for 30 s.
+        /// The next key, or nil if the scan is complete.
+        /// - Throws: a read error, see ``ShardKVError``. After the first page, errors that are temporary are retried
+        ///   for 30 s first.
         public mutating func next(isolation actor: isolated (any Actor)?) async throws(ShardKVError) -> Item? {
             while items.isEmpty, let position {
                 let page = try await read(position)
@@ -66,7 +67,7 @@ public struct Scan: AsyncSequence, Sendable {
         }
 
         private func read(_ position: Position) async throws(ShardKVError) -> Page {
-            let end = ContinuousClock.now + (position.token.isEmpty ? .zero : Self.patience)
+            let end = ContinuousClock.now + (position.token.isEmpty ? .zero : Self.retryTimeout)
             var retries = Retries()
             while true {
                 do { return try await scan.store.page(of: position, timeout: scan.timeout) } catch {
@@ -80,7 +81,7 @@ public struct Scan: AsyncSequence, Sendable {
     fileprivate let beginning: Position
     fileprivate let timeout: Duration?
 
-    /// Begins the scan anew.
+    /// Returns an iterator that starts the scan from the beginning.
     public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(scan: self, position: beginning) }
 }
 
@@ -90,9 +91,9 @@ extension KeyValueStore {
     /// for try await item in store.scan(prefix: "session:") { print(item.key, item.entry.value) }
     /// ```
     /// - Parameters:
-    ///   - prefix: empty = all keys.
-    ///   - withValues: false = only the keys, and the sizes of their values.
-    ///   - timeout: of each attempt to read a page; nil = as the store is configured.
+    ///   - prefix: an empty prefix matches all keys.
+    ///   - withValues: if false, only the keys and the sizes of their values are returned.
+    ///   - timeout: the timeout of each attempt to read a page, or nil for the store's default.
     public func scan(prefix: some ByteRepresentable = "", withValues: Bool = true, timeout: Duration? = nil) -> Scan {
         Scan(store: self, beginning: Scan.Position(prefix: prefix.bytes, withValues: withValues), timeout: timeout)
     }

@@ -3,15 +3,16 @@ package import KVConnections
 
 /// Where a client finds the shard map.
 public enum ShardMapSource: Sendable {
-    /// A file, which is read at once and followed while the client runs. A bad file is logged; the last good map stays
-    /// in force.
+    /// A file, which is read immediately and watched while the client runs. If it becomes invalid, the client logs an
+    /// error and keeps the last valid map.
     case file(path: String)
-    /// The content of such a file, once and for all.
+    /// A fixed shard map, given as JSON.
     case json([UInt8])
-    /// Any servers of the cluster, each as `host:port`: the first that answers tells the map when it is first needed.
+    /// Bootstrap servers, each as `host:port`. On first use, the client fetches the map from the first one that
+    /// answers.
     ///
-    /// They also route the requests for nodes whose own addresses cannot be reached, as behind a forwarded port or a
-    /// load balancer. With `routed`, the nodes' own addresses are never tried.
+    /// These servers also route the requests for nodes whose own addresses cannot be reached, as behind a forwarded
+    /// port or a load balancer. With `routed`, the nodes' own addresses are never tried.
     case servers([String], routed: Bool = false)
 }
 
@@ -28,23 +29,23 @@ extension ShardKVClient {
 
     /// How a client behaves.
     public struct Configuration: Sendable {
-        /// How long a call may take where nobody says it.
+        /// The default timeout of a call.
         package static let defaultTimeout: Duration = .seconds(3)
 
         /// Where the shard map is.
         public var shardMap: ShardMapSource
-        /// How long a call may take in all, unless it says otherwise.
+        /// The total timeout of a call, including retries. Each call can override it.
         public var timeout = Self.defaultTimeout
         /// How long a call waits for one node before it looks for another one.
         public var attemptTimeout: Duration = .milliseconds(250)
-        /// What a write needs of the disks, unless it says otherwise; nil = the cluster's level.
+        /// The default durability level of writes, or nil for the cluster's level.
         public var durability: WriteOptions.Durability?
         /// How reads are spread over the replicas.
         public var balancing: Balancing = .leastCost
         /// Whether a read asks a second replica while the first takes unusually long, unless the call says otherwise.
         public var hedging: Bool = false
-        /// The longest that a hedged read waits before it asks a second replica; usually it is after what 95 of 100
-        /// reads take.
+        /// The longest that a hedged read waits before it asks a second replica. Below this limit, it waits for the
+        /// 95th percentile of read latency.
         public var hedgeDelay: Duration = .milliseconds(50)
         /// Whether concurrent reads of one key share a request. Such a read may miss a write that was acknowledged
         /// after the request left.
@@ -53,19 +54,19 @@ extension ShardKVClient {
         /// costs more CPU, so it helps only where the replicas are in different zones. Writes with a condition or a
         /// version in the answer go through the primary. So do durable writes, which the client logs once.
         public var replicatesSets: Bool = false
-        /// Where the client's metrics go: `MetricsSystem.factory`, or another one; nil = nowhere.
+        /// The backend for the client's metrics, such as `MetricsSystem.factory`, or nil to record no metrics.
         public var metricsFactory: (any MetricsFactory)?
         /// How many TCP connections all callers together use to each node.
         public var connectionsPerNode: Int = 1
-        /// How to meet servers that speak TLS; nil = without encryption.
+        /// The TLS settings, or nil for unencrypted connections.
         public var tls: TLS?
-        /// What the client shows to servers that want it.
+        /// The access token for servers that require authentication.
         public var token: Token?
-        /// What connections do besides: a server's own prove that they are of its cluster.
+        /// Low-level connection options. A server's internal client uses them to prove that it belongs to the cluster.
         package var connections = ConnectionOptions()
-        /// Takes advice for the user in place of the logger.
+        /// If set, receives warnings for the user instead of the logger.
         package var note: (@Sendable (String) -> Void)?
-        /// False = without the budget for retries, to show what it is for.
+        /// Whether the retry budget applies. It is disabled only to measure its effect.
         package var limitsRetries = true
 
         /// The defaults, with the given shard map. It reads no environment variables.

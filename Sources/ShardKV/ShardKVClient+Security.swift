@@ -3,19 +3,20 @@ package import KVConnections
 internal import Logging
 
 extension ShardKVClient {
-    /// How a client and its servers prove to each other who they are. Files are PEM files, given by their paths.
+    /// The client's TLS settings. Certificates and keys are given as paths of PEM files.
     public struct TLS: Sendable, Hashable {
-        /// The authorities whose certificates servers may have; nil = the system's.
+        /// The CA certificates with which servers are verified, or nil for the system's trust store.
         public var authorities: String?
         /// The client's certificate, for servers that want one.
         public var certificate: String?
-        /// The certificate's private key; nil = in the same file.
+        /// The certificate's private key, or nil if it is in the certificate's file.
         public var key: String?
-        /// The name that is in every server's certificate; nil = each has the host name or IP address by which it is
-        /// reached. With `authorities`, a server at an address of the URL may have its node's name instead.
+        /// The name that is in every server's certificate. If it is nil, each server must have the host name or IP
+        /// address by which it is reached. With `authorities`, a server at an address of the URL may have its node's
+        /// name instead.
         public var serverName: String?
 
-        /// TLS with these files; without any, servers need certificates of an authority that the system knows.
+        /// Creates TLS settings. Without arguments, servers are verified against the system's trust store.
         public init(
             authorities: String? = nil,
             certificate: String? = nil,
@@ -33,7 +34,8 @@ extension ShardKVClient {
             let files = TLSFiles(certificate: certificate, key: key, authorities: authorities)
             do throws(TLSError) {
                 let credentials = try TLSCredentials(files, role: .client)
-                // Anybody can get a certificate from the system's CAs, and call a node by its name.
+                // Trust node names only with a private CA. Anybody can get a public certificate and name a node after
+                // it.
                 let usual: TLSOptions.ServerName = authorities == nil ? .address : .addressOrAnsweringNode
                 return TLSOptions(credentials: credentials, serverName: serverName.map { .fixed($0) } ?? usual)
             } catch { throw ShardKVError(.invalidArgument, error.description) }
@@ -44,8 +46,8 @@ extension ShardKVClient {
     public struct Token: Sendable, Hashable, CustomStringConvertible, CustomReflectable {
         package let secret: AccessToken
 
-        /// As `shardkv token` printed it; spaces and line ends around it do not count.
-        /// - Throws: INVALID_ARGUMENT for anything else.
+        /// Parses a token that `shardkv token` printed, ignoring surrounding whitespace.
+        /// - Throws: INVALID_ARGUMENT if the text is not a token.
         public init(_ text: String) throws(ShardKVError) {
             guard let secret = AccessToken(text) else {
                 throw ShardKVError(
@@ -56,13 +58,13 @@ extension ShardKVClient {
             self.secret = secret
         }
 
-        /// Not the token.
+        /// A placeholder that does not reveal the token.
         public var description: String { secret.description }
-        /// Empty.
+        /// An empty mirror, so that `dump` does not reveal the token.
         public var customMirror: Mirror { secret.customMirror }
     }
 
-    /// Loads the client's certificate and authorities anew, if their files have changed.
+    /// Reloads the client's certificate and CA certificates if their files have changed.
     package func refreshCertificates() {
         switch credentials?.refresh() ?? .none {
         case .none: break

@@ -2,15 +2,15 @@ internal import KVSharding
 internal import KVWire
 
 extension ShardKVClient {
-    /// The value of a key; nil if it has none, or its time to live is over.
+    /// The value of a key; nil if it has none, or it has expired.
     ///
     /// One replica answers, with the newest value that was acknowledged before this call, or a newer one.
     /// - Parameters:
     ///   - key: 1 byte to 64 KiB.
-    ///   - staleAllowed: the replica's own record will do, though it may be out of date.
-    ///   - isHedged: ask a second replica while the first takes unusually long; nil = the configuration's.
-    ///   - timeout: of the whole call; nil = the configuration's.
-    /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise an error of a read, see `ShardKVError`.
+    ///   - staleAllowed: whether to accept the replica's local value, which may be stale.
+    ///   - isHedged: ask a second replica while the first takes unusually long, or nil for the configured default.
+    ///   - timeout: the timeout of the whole call, or nil for the configured default.
+    /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise a read error, see `ShardKVError`.
     public func get(
         _ key: [UInt8],
         staleAllowed: Bool = false,
@@ -20,18 +20,19 @@ extension ShardKVClient {
         try await get(key, options: ReadOptions(staleAllowed: staleAllowed, isHedged: isHedged, timeout: timeout))
     }
 
-    /// Stores a value on all replicas of the key's shard, in place of the one before and its time to live.
+    /// Stores a value on all replicas of the key's shard, replacing the previous value and its time to live.
     ///
-    /// It asks for no version, so it follows `Configuration.replicatesSets`. `set(_:_:options:)` returns the version.
+    /// This method returns no version, so `Configuration.replicatesSets` applies to it. `set(_:_:options:)` returns the
+    /// version.
     /// - Parameters:
     ///   - key: 1 byte to 64 KiB.
     ///   - value: 0 bytes to 64 MiB.
-    ///   - ttl: how long the value lives, above zero, in whole milliseconds (a part of one counts as one); nil = for
-    ///     ever.
-    ///   - durability: what the write needs of the disks; nil = the configuration's.
-    ///   - timeout: of the whole call; nil = the configuration's.
+    ///   - ttl: the time to live, which must be positive and is rounded up to whole milliseconds. If it is nil, the
+    ///     value never expires.
+    ///   - durability: the write's durability level, or nil for the configured default.
+    ///   - timeout: the timeout of the whole call, or nil for the configured default.
     /// - Throws: INVALID_ARGUMENT for an empty key, a TTL that is not above zero, or a key or value that is too large;
-    ///   otherwise an error of a write, see `ShardKVError`.
+    ///   otherwise a write error, see `ShardKVError`.
     public func set(
         _ key: [UInt8],
         _ value: [UInt8],
@@ -44,7 +45,7 @@ extension ShardKVClient {
         _ = try await write(SetRequest(key: key, value: value, ttlMilliseconds: ttl.onWire, durability: level), timeout)
     }
 
-    /// The same calls by way of one node.
+    /// Returns a client that sends every call to the given node, without failover or retries.
     /// - Throws: INVALID_ARGUMENT if the shard map has no such node.
     public func replica(_ node: String) throws(ShardKVError) -> ReplicaClient {
         if let shardMap, shardMap.nodes[node] == nil {

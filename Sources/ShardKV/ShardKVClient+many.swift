@@ -3,9 +3,9 @@ internal import KVConnections
 internal import KVWire
 internal import Synchronization
 
-/// Calls with many keys. They need no task for each key, and the requests for one node leave in one write.
+/// Batch calls. They need no task per key, and the requests for each node are sent in one socket write.
 extension ShardKVClient {
-    /// How many calls begin together.
+    /// The maximum number of calls of a batch that are in flight at once.
     private static let window = 1024
 
     /// See `KeyValueStore`. The reads are not shared with other callers.
@@ -38,7 +38,7 @@ extension ShardKVClient {
         }
     }
 
-    /// - Parameter start: begins one call, and returns what cancels it.
+    /// - Parameter start: begins one call, and returns a closure that cancels it.
     private func many<Element, Output: Sendable>(
         _ elements: [Element],
         start: (Element, _ done: @escaping @Sendable (Result<Output, ShardKVError>) -> Void) -> @Sendable () -> Void

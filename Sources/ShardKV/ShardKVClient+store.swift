@@ -2,7 +2,7 @@ package import KVClient
 package import KVCore
 package import KVWire
 
-/// The store's calls in the cluster client's terms.
+/// Implements `KeyValueStore` by translating each call into a request for `ClusterClient`.
 extension ShardKVClient: KeyValueStore {
     /// See `KeyValueStore`.
     public func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]? {
@@ -77,7 +77,7 @@ extension ShardKVClient: KeyValueStore {
         } catch { throw ShardKVError(error) }
     }
 
-    /// Sends one request to one node, as it is.
+    /// Sends a request to one specific node, without routing or retries.
     package func send<Request: RequestMessage>(
         _ request: Request,
         to node: String,
@@ -89,7 +89,7 @@ extension ShardKVClient: KeyValueStore {
         } catch { throw ShardKVError(error) }
     }
 
-    /// From its return on, the shard gives only versions above this one.
+    /// Makes the shard assign only versions above `version` to the writes that follow this call.
     package func raiseVersions(of shard: Int, above version: Version, timeout: Duration) async throws(ShardKVError) {
         let request = RaiseVersionsRequest(shard: shard, above: version)
         do throws(CallFailure) {

@@ -10,20 +10,20 @@ internal import Synchronization
 
 /// A client of a ShardKV cluster: gets, sets and deletes keys on the nodes that a shard map names.
 ///
-/// One client serves any number of concurrent callers over few connections; make one per process. It works from its
-/// creation on, by the shard map it then read; `run` adds that it follows the map's file. Connections are made when
-/// they are first needed.
+/// One client serves any number of concurrent callers over few connections; make one per process. It is usable as soon
+/// as it is created. Call `run` to have it also watch the shard map's file for changes. Connections are made when they
+/// are first needed.
 ///
 /// Keys: 1 byte to 64 KiB; values: 0 bytes to 64 MiB (the servers' defaults); both are arbitrary bytes, and a `String`
 /// stands for its UTF-8. Every call throws `ShardKVError`, and ends with CANCELLED when its task is cancelled.
 public final class ShardKVClient: Sendable {
     package let cluster: ClusterClient<NodeConnections, SystemTime>
     let connections: NodeConnections
-    /// Nil = each caller reads for itself.
+    /// Coalesces concurrent reads of a key. It is nil unless `sharesReads` is configured.
     let sharedReads: SharedReads?
-    /// Nil = the map is not from a file.
+    /// The shard map's file, or nil if the map has another source.
     private let file: Mutex<ShardMapFile?>
-    /// Nil = without TLS.
+    /// The TLS certificates, or nil if TLS is off.
     let credentials: TLSCredentials?
     let logger: Logger
     let configuration: Configuration
@@ -32,7 +32,7 @@ public final class ShardKVClient: Sendable {
     /// Reads the shard map; connects to nothing yet.
     /// - Parameters:
     ///   - configuration: where the cluster is, and how to call it.
-    ///   - eventLoopGroup: does the I/O; stays the caller's.
+    ///   - eventLoopGroup: performs the I/O. The client never shuts it down.
     ///   - logger: is told of changes to the shard map, and when a replicating client meets durable Sets.
     /// - Throws: INVALID_ARGUMENT if the shard map, or a file for TLS, cannot be read or is not valid.
     public init(
@@ -92,7 +92,7 @@ public final class ShardKVClient: Sendable {
             },
             observer: metrics
         )
-        // Weakly: the connections that the client owns hold it.
+        // The capture is weak to avoid a cycle: the cluster client owns the connections, which retain this closure.
         latestEpoch.handle { [weak cluster] epoch in cluster?.noticeEpoch(epoch) }
         sharedReads = configuration.sharesReads ? SharedReads(cluster) : nil
         self.file = Mutex(file)
@@ -101,7 +101,7 @@ public final class ShardKVClient: Sendable {
         timeoutMilliseconds = configuration.timeout.milliseconds
     }
 
-    /// Follows the files of the shard map and the certificates until its task is cancelled. Then closes the
+    /// Watches the files of the shard map and the certificates until its task is cancelled. Then closes the
     /// connections.
     /// - Throws: nothing. The signature is that of a service.
     public func run() async throws {
@@ -112,23 +112,23 @@ public final class ShardKVClient: Sendable {
         await close()
     }
 
-    /// Closes the connections: calls that wait, and later ones, end with CANCELLED. For use without `run`.
+    /// Closes the connections, for clients that do not use `run`. Pending and future calls fail with CANCELLED.
     public func close() async {
         await connections.close()
     }
 
-    /// The map in force; nil = it was not fetched yet.
+    /// The current shard map, or nil if it has not been fetched yet.
     package var shardMap: ShardMap? { cluster.shardMap }
 
     /// Whether another node gets this node's requests, because its own address cannot be reached.
     package func isRouted(_ node: String) -> Bool { connections.isRouted(node) }
 
-    /// How many requests of reads each node has finished.
+    /// The number of finished requests, by node.
     package var readsByNode: [String: Int] {
         Dictionary(uniqueKeysWithValues: cluster.nodes.all.map { ($0.name, Int($0.finished)) })
     }
 
-    /// The map in force, fetched if there is none yet.
+    /// Returns the current shard map, fetching it first if the client has none.
     package func fetchShardMap(timeout: Duration? = nil) async throws(ShardKVError) -> ShardMap {
         let milliseconds = timeout?.milliseconds ?? timeoutMilliseconds
         do throws(CallFailure) { return try await cluster.fetchedMap(timeoutMilliseconds: milliseconds) } catch {
@@ -136,7 +136,7 @@ public final class ShardKVClient: Sendable {
         }
     }
 
-    /// Looks at the shard map's file now.
+    /// Reloads the shard map if its file has changed.
     package func refreshShardMap() async {
         switch file.withLock({ $0?.poll(now: SystemTime().wallMilliseconds) }) {
         case nil, .unchanged, .restored: break
@@ -170,7 +170,7 @@ public final class ShardKVClient: Sendable {
                 }
             }
         } catch {
-            // A fault of the file itself names it already, one of its content does not.
+            // An error from reading the file already includes the path. Add the path to errors in its content.
             if case .file(let path) = source, !error.faults.contains(where: { $0.place == path }) {
                 throw ShardKVError(.invalidArgument, "shard map: \(path): \(error.summary)")
             }

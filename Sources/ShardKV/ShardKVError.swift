@@ -10,7 +10,7 @@ internal import KVWire
 ///
 /// A read or a write may fail with:
 /// - UNAVAILABLE or DEADLINE_EXCEEDED: no replica answered in time;
-/// - RESOURCE_EXHAUSTED: a server is overloaded or full, or the budget for retries is used up;
+/// - RESOURCE_EXHAUSTED: a server is overloaded or full, or the retry budget is exhausted;
 /// - UNAUTHENTICATED or PERMISSION_DENIED: the client's token or certificate does not allow the call;
 /// - CANCELLED: the task was cancelled, or the client is closed.
 ///
@@ -32,9 +32,9 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         public static let deadlineExceeded = Code(status: .deadlineExceeded)
         /// The node does not host the key's shard. A missing key is no error.
         public static let notFound = Code(status: .notFound)
-        /// What was to be made is there already. No call fails with it.
+        /// The entity to create already exists. No call currently fails with this code.
         public static let alreadyExists = Code(status: .alreadyExists)
-        /// The server does not allow this.
+        /// The client's token or certificate does not permit the call.
         public static let permissionDenied = Code(status: .permissionDenied)
         /// The server's memory limit is reached, too much is waiting to be sent, or an answer is too large.
         public static let resourceExhausted = Code(status: .resourceExhausted)
@@ -42,63 +42,63 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         public static let failedPrecondition = Code(status: .failedPrecondition)
         /// A lock was lost, or the shard's replicas changed at every attempt.
         public static let aborted = Code(status: .aborted)
-        /// A sum is beyond 64 bits.
+        /// An increment would overflow a 64-bit integer.
         public static let outOfRange = Code(status: .outOfRange)
         /// The server does not know the call.
         public static let unimplemented = Code(status: .unimplemented)
-        /// A defect, here or in the server.
+        /// A bug in the client or the server.
         public static let `internal` = Code(status: .internal)
         /// No replica could be reached, or none serves the shard just now. A later try may succeed.
         public static let unavailable = Code(status: .unavailable)
-        /// Stored data is lost. No call fails with it.
+        /// Stored data is lost. No call currently fails with this code.
         public static let dataLoss = Code(status: .dataLoss)
-        /// The server does not know who is calling.
+        /// The client has not presented a valid token or certificate.
         public static let unauthenticated = Code(status: .unauthenticated)
 
         /// The code's name in capitals.
         public var description: String { status.name }
     }
 
-    /// What one replica answered, or what became of the attempt to reach it.
+    /// The error that one replica returned, or the error of the attempt to reach it.
     public struct ReplicaFailure: Hashable, Sendable, CustomStringConvertible {
         /// The node's name in the shard map.
         public let node: String
         /// The replica's own code.
         public let code: Code
-        /// A text for people.
+        /// A human-readable description of the error.
         public let message: String
         /// The node's address leads to another node or cluster, or TLS failed.
         package var isWrongPeer = false
         /// The node reported a temporary failure, or that the shard is elsewhere.
         package var isTransient = false
 
-        /// For tests, and for stores of your own.
+        /// Creates a replica's failure, for use in tests or in a custom ``KeyValueStore``.
         public init(node: String, code: Code, message: String) {
             self.node = node
             self.code = code
             self.message = message
         }
 
-        /// `NODE: CODE: message`
+        /// The failure in the form `NODE: CODE: message`.
         public var description: String { "\(node): \(code): \(message)" }
     }
 
     /// What kind of failure this is.
     public let code: Code
-    /// One line for people, in which the replicas' failures are told.
+    /// A human-readable line that includes the replicas' failures.
     public let message: String
-    /// The node that failed last, where there is one to name.
+    /// The node that failed last, if any.
     public let node: String?
-    /// A write that may or may not have happened. False for reads.
+    /// Whether the call is a write that may or may not have taken effect. It is false for reads.
     public let isIndeterminate: Bool
-    /// It was not tried again, because so many calls fail that more attempts would only add to the load: a tenth of the
-    /// calls, and ten a second, may be repeated. The code is RESOURCE_EXHAUSTED, or UNKNOWN for a write that may have
-    /// happened.
+    /// Whether a retry was skipped because so many calls fail that it would only add load. The client retries a tenth
+    /// of its calls, or ten a second if that is more. The code is RESOURCE_EXHAUSTED, or UNKNOWN for a write that may
+    /// have happened.
     public let isRetryBudgetExhausted: Bool
     /// Each failed replica, in the order in which they failed; empty if the call did not get that far.
     public let replicaFailures: [ReplicaFailure]
 
-    /// For tests, and for stores of your own.
+    /// Creates an error, for use in tests or in a custom ``KeyValueStore``.
     public init(
         _ code: Code,
         _ message: String,

@@ -12,7 +12,7 @@ extension ShardMapSource {
     /// - Throws: INVALID_ARGUMENT for any other text.
     public init(url: String) throws(ShardKVError) { try self.init(url: url, named: "the URL") }
 
-    /// The error does not show the URL, which may have a password.
+    /// Parses a URL. Errors refer to it by `name` and do not quote it, because it may contain a password.
     init(url: String, named name: String) throws(ShardKVError) {
         var list = url.dropFirst(Self.scheme.count)
         let query = ["?routed=true", "?routed=false"].first { list.hasSuffix($0) } ?? ""

@@ -17,7 +17,7 @@ final class SharedReads: Sendable {
 
     private struct Read {
         let number: Int
-        /// In milliseconds.
+        /// When the shared request times out, in milliseconds.
         let deadline: UInt64
         var waiting: [Int: UnsafeContinuation<Outcome, Never>] = [:]
         var cancel: @Sendable () -> Void = {}
@@ -48,14 +48,14 @@ final class SharedReads: Sendable {
         let (deadline, overflow) = cluster.time.monotonicMilliseconds.addingReportingOverflow(timeoutMilliseconds)
         while true {
             let (outcome, ends) = await join(key, request, deadline: overflow ? .max : deadline)
-            // It failed by the deadline of an earlier caller, who did not wait as long.
+            // The shared read had an earlier caller's shorter deadline. Retry, because this caller still has time.
             if case .failure = outcome, ends < deadline, cluster.time.monotonicMilliseconds < deadline { continue }
             return try outcome.get()
         }
     }
 
-    /// Waits for the read that is under way, or for a new one.
-    /// - Returns: its outcome, and its deadline; for a caller that did not wait to its end, the caller's own.
+    /// Waits for the read that is in flight, or for a new one.
+    /// - Returns: the read's outcome and deadline. If the caller timed out first, the deadline is the caller's own.
     private func join(_ key: Key, _ request: GetRequest, deadline: UInt64) async -> (Outcome, UInt64) {
         let place = state.withLock { state in
             state.lastNumber += 1
@@ -80,7 +80,7 @@ final class SharedReads: Sendable {
                 } else {
                     ends.withLock { $0 = read.deadline }
                 }
-                // The task may have been cancelled before there was anything to leave.
+                // The cancellation handler may have run before this caller was registered.
                 if Task.isCancelled { leave(key, place, Self.cancelled) }
             }
         } onCancel: {
@@ -111,7 +111,7 @@ final class SharedReads: Sendable {
         if isLeft { cancel() }
     }
 
-    /// One caller waits no longer. With the last one the read ends.
+    /// Fails one caller's wait, and cancels the read if no other caller is waiting for it.
     private func leave(_ key: Key, _ place: Int, _ failure: CallFailure) {
         let left = state.withLock { state -> (UnsafeContinuation<Outcome, Never>, cancel: (@Sendable () -> Void)?)? in
             guard let continuation = state.reads[key]?.waiting.removeValue(forKey: place) else { return nil }

@@ -22,7 +22,7 @@ package struct SystemTime: ClientTime {
         return { timer.cancel() }
     }
 
-    /// In nanoseconds.
+    /// Returns a clock's time in nanoseconds.
     private static func read(_ clock: clockid_t) -> UInt64 {
         var time = timespec()
         clock_gettime(clock, &time)
@@ -31,10 +31,10 @@ package struct SystemTime: ClientTime {
 }
 
 extension Duration {
-    /// Rounded up; 0 for a negative duration.
+    /// The duration in milliseconds, rounded up, or 0 if it is negative.
     var milliseconds: UInt64 { UInt64(max(0, signedMilliseconds)) }
 
-    /// Rounded away from zero, so that only zero becomes 0; saturated.
+    /// The duration in milliseconds, clamped to `Int64`. It is rounded away from zero, so that only zero becomes 0.
     var signedMilliseconds: Int64 {
         let (seconds, attoseconds) = components
         let (whole, overflow) = seconds.multipliedReportingOverflow(by: 1000)

@@ -1,15 +1,15 @@
-/// Checks of several keys, and then operations, all as one step. It is whole or absent after any crash.
+/// Checks conditions on several keys and then runs operations, as one atomic step. No crash leaves it partly applied.
 ///
-/// All keys must be of one shard. Give them the same `{tag}`, in a shard map with `"hashTags": true`.
+/// All keys must belong to one shard. Give them the same `{tag}`, in a shard map with `"hashTags": true`.
 public struct Transaction: Hashable, Sendable {
-    /// What must hold of one key.
+    /// A condition on one key.
     public struct Check: Hashable, Sendable {
         /// The key.
         public var key: [UInt8]
-        /// Not `none`.
+        /// The condition on the key. It must not be `.none`.
         public var condition: WriteOptions.Condition
 
-        /// A check of any condition.
+        /// Creates a check that the key meets the condition.
         public init(_ key: some ByteRepresentable, _ condition: WriteOptions.Condition) {
             self.key = key.bytes
             self.condition = condition
@@ -32,14 +32,14 @@ public struct Transaction: Hashable, Sendable {
         }
     }
 
-    /// What became of a transaction.
+    /// The result of a transaction.
     public struct Outcome: Hashable, Sendable {
-        /// All checks held, so the operations of `then` ran. False = those of `otherwise` did.
+        /// True if all checks held and the `then` operations ran, and false if the `otherwise` operations ran.
         public var succeeded: Bool
-        /// One for each operation that ran, in order.
+        /// The outcome of each operation that ran, in order.
         public var results: [KeyOperation.Outcome]
 
-        /// An outcome as a store returns it; for stores of your own.
+        /// Creates an outcome, for use in a custom ``KeyValueStore``.
         public init(succeeded: Bool, results: [KeyOperation.Outcome]) {
             self.succeeded = succeeded
             self.results = results
@@ -48,14 +48,14 @@ public struct Transaction: Hashable, Sendable {
 
     private static let maxItems = 128
 
-    /// At most 128.
+    /// The conditions that decide which operations run, at most 128.
     public var checks: [Check]
-    /// They run if all checks hold; at most 128. Each sees what those before it wrote.
+    /// The operations that run if all checks hold, at most 128. Each sees the writes of the earlier ones.
     public var then: [KeyOperation]
-    /// They run if a check fails; at most 128.
+    /// The operations that run if a check fails, at most 128.
     public var otherwise: [KeyOperation]
 
-    /// A transaction with these parts.
+    /// Creates a transaction.
     public init(if checks: [Check] = [], then: [KeyOperation] = [], otherwise: [KeyOperation] = []) {
         self.checks = checks
         self.then = then

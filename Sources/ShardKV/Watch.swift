@@ -1,15 +1,16 @@
 /// The committed changes of a key, or of all keys with a prefix. It never ends by itself.
 ///
-/// The changes of one key come in order. They always arrive at the key's newest state, but may skip states between. A
-/// watch goes on through failovers and moves, and waits while the cluster is away. A slow reader holds up no write.
+/// The changes of each key arrive in order. A watch always reaches the key's newest state, but may skip intermediate
+/// states. It survives failovers and shard moves, and waits while the cluster is unavailable. A slow reader never
+/// delays writes.
 public struct Watch: AsyncSequence, Sendable {
     /// Where a watch begins.
     public enum Start: Hashable, Sendable {
-        /// With the changes after the call.
+        /// Report the changes made after the watch was created.
         case now
-        /// With the values that are there, and then their changes.
+        /// Report the existing values first, and then their changes.
         case existing
-        /// With the changes after this version, which is not 0. Versions count in each shard, so a prefix needs a
+        /// Report the changes after this version, which must not be 0. Versions are per shard, so a prefix needs a
         /// `{tag}`.
         case after(Entry.Version)
     }
@@ -20,33 +21,33 @@ public struct Watch: AsyncSequence, Sendable {
         case set(key: [UInt8], Entry)
         /// The key was deleted, or it expired.
         case deleted(key: [UInt8], version: Entry.Version)
-        /// The cluster cannot know what was deleted meanwhile. Forget all that you know of the keys: the watch starts
-        /// over, and reports the values that are there.
+        /// The watch may have missed deletions. Discard any state derived from it: the watch starts over and reports
+        /// the existing values.
         case reset
     }
 
-    /// What a watch follows, and how far it has come; for stores of your own.
+    /// The parameters and progress of a watch, for use in a custom ``KeyValueStore``.
     public struct Position: Hashable, Sendable {
         /// The key, or the prefix.
         public let key: [UInt8]
         /// Whether `key` is a prefix.
         public let isPrefix: Bool
-        /// It counts while the cursor is empty.
+        /// Where the watch begins. It applies only while `cursor` is empty.
         public var start: Start
-        /// Empty = the beginning. Otherwise it has a meaning only for the store.
+        /// The store's opaque record of the watch's progress, which is empty at first.
         public var cursor: [UInt8] = []
     }
 
-    /// One answer of a store; for stores of your own.
+    /// One batch of events, for use in a custom ``KeyValueStore``.
     public struct Batch: Sendable {
-        /// May be empty. `reset` comes alone.
+        /// The events, of which there may be none. A `reset` is always the only event of its batch.
         public var events: [Event]
-        /// For the next position.
+        /// The cursor with which to request the next batch.
         public var cursor: [UInt8]
         /// This batch and those before it have all the values that `Start.existing` asks for.
         public var isExistingComplete: Bool
 
-        /// A batch with these parts.
+        /// Creates a batch.
         public init(events: [Event], cursor: [UInt8], isExistingComplete: Bool = true) {
             self.isExistingComplete = isExistingComplete
             self.events = events
@@ -54,7 +55,7 @@ public struct Watch: AsyncSequence, Sendable {
         }
     }
 
-    /// Goes through a watch once.
+    /// Iterates over the events of a watch.
     public struct AsyncIterator: AsyncIteratorProtocol, Sendable {
         fileprivate let store: any KeyValueStore
         fileprivate var position: Position
@@ -68,8 +69,8 @@ public struct Watch: AsyncSequence, Sendable {
             try await next(endsWithExisting: false)
         }
 
-        /// The next event of a watch that began with the existing values; nil = all of those have been reported. Go on
-        /// with `next` then. It throws as `next` does.
+        /// Returns the next event of a watch that began with `.existing`, or nil once all existing values have been
+        /// reported. Continue with `next` after that. It throws the same errors as `next`.
         public mutating func nextExisting() async throws(ShardKVError) -> Event? {
             try await next(endsWithExisting: true)
         }
@@ -106,7 +107,7 @@ public struct Watch: AsyncSequence, Sendable {
         beginning.take(try await store.changes(of: position))
     }
 
-    /// Begins at the watch's start.
+    /// Returns an iterator that begins at the watch's starting point.
     public func makeAsyncIterator() -> AsyncIterator { beginning }
 }
 
@@ -117,16 +118,15 @@ extension KeyValueStore {
     ///     if case .set(_, let entry) = event { apply(entry.value) }
     /// }
     /// ```
-    /// - Throws: INVALID_ARGUMENT for an empty key or the version 0; otherwise an error of a read, see
-    ///   ``ShardKVError``.
+    /// - Throws: INVALID_ARGUMENT for an empty key or the version 0; otherwise a read error, see ``ShardKVError``.
     public func watch(_ key: some ByteRepresentable, from start: Watch.Start = .now) async throws(ShardKVError) -> Watch
     {
         try await Watch(Watch.Position(key: key.bytes, isPrefix: false, start: start), in: self)
     }
 
     /// Follows all keys that begin with a prefix; an empty one means all keys. See ``Watch``.
-    /// - Throws: INVALID_ARGUMENT for a start after a version, if the keys may be of several shards; otherwise as
-    ///   `watch` of one key.
+    /// - Throws: INVALID_ARGUMENT for a start after a version, if the keys may be of several shards; otherwise the same
+    ///   errors as `watch` of one key.
     public func watch(prefix: some ByteRepresentable, from start: Watch.Start = .now) async throws(ShardKVError)
         -> Watch
     {

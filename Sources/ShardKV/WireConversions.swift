@@ -1,10 +1,10 @@
 internal import KVCore
 package import KVWire
 
-// The library's values as the messages of kv.proto, and back.
+// Conversions between the library's public types and the messages of kv.proto.
 
 extension Duration? {
-    /// A time to live in milliseconds; 0 = never expires.
+    /// The time to live in milliseconds, where 0 means that the value never expires.
     var onWire: Int64 { self?.signedMilliseconds ?? 0 }
 
     fileprivate init(onWire milliseconds: Int64) { self = milliseconds == 0 ? nil : .milliseconds(milliseconds) }
@@ -56,7 +56,7 @@ extension Entry {
 }
 
 extension KeyOperation {
-    /// The request for this operation alone.
+    /// Returns the request that performs this operation outside a transaction.
     func mutation(_ durability: DurabilityLevel) throws(ShardKVError) -> any MutationRequest {
         try check()
         var mutation: any MutationRequest =

@@ -10,10 +10,10 @@ public import ShardKV
 public struct ShardKVService: Service {
     private let client: ShardKVClient
 
-    /// - Parameter client: it is closed when the service ends.
+    /// - Parameter client: the client to run, which is closed when the service stops.
     public init(_ client: ShardKVClient) { self.client = client }
 
-    /// As `ShardKVClient.run`, and also ends at a graceful shutdown.
+    /// Runs `ShardKVClient.run` until the task is cancelled or a graceful shutdown begins.
     /// - Throws: nothing. `Service` requires the signature.
     public func run() async throws {
         try await cancelWhenGracefulShutdown { try await client.run() }

@@ -3,8 +3,9 @@ internal import Synchronization
 
 /// A store in the memory of this process: takes the place of a `ShardKVClient` in tests of programs that use one.
 ///
-/// Its time stands still until a test moves it. It fails when a test tells it to. The keys of a transaction need the
-/// same `{tag}`, as they do in a cluster. Only `withLock` follows the real clock: for its wait, and for its renewals.
+/// The store's clock advances only with `advance(by:)`, and `failNext` injects errors. The keys of a transaction need
+/// the same `{tag}`, as they do in a cluster. Only `withLock` follows the real clock: for its wait, and for its
+/// renewals.
 /// ```swift
 /// let store = InMemoryStore()
 /// let sessions = Sessions(store: store)               // takes `any KeyValueStore`
@@ -41,10 +42,10 @@ public final class InMemoryStore: KeyValueStore {
     /// Lets time pass, so that values expire.
     public func advance(by duration: Duration) { change { $0.contents.advance(by: duration) } }
 
-    /// Lets the next call fail; of several, each one call.
+    /// Makes the next call fail. Several injected errors are queued, and each fails one call.
     /// - Parameters:
     ///   - error: what the call throws.
-    ///   - isExecuted: the call has its effect all the same, as when its answer is lost. Then `error` should be
+    ///   - isExecuted: whether the call still takes effect, as when its response is lost. If so, `error` should be
     ///     indeterminate.
     public func failNext(with error: ShardKVError, isExecuted: Bool = false) {
         state.withLock { $0.faults.append(Fault(error: error, isExecuted: isExecuted)) }
@@ -139,7 +140,7 @@ public final class InMemoryStore: KeyValueStore {
         return batch ?? Watch.Batch(events: [], cursor: watch.cursor)
     }
 
-    /// Runs one call, or lets it fail.
+    /// Runs one call, and throws the next injected error if there is one.
     private func call<Output>(_ body: () async throws(ShardKVError) -> Output) async throws(ShardKVError) -> Output {
         if Task.isCancelled { throw .cancelled }
         guard let fault = state.withLock({ $0.faults.isEmpty ? nil : $0.faults.removeFirst() }) else {
@@ -158,7 +159,7 @@ public final class InMemoryStore: KeyValueStore {
     }
 
     /// Calls `attempt` now and after each change, until it returns a value.
-    /// - Returns: nil = the time is over.
+    /// - Returns: the value from `attempt`, or nil after a timeout.
     private func wait<Output: Sendable>(
         atMost duration: Duration,
         _ attempt: (inout State) -> Output?

@@ -3,16 +3,16 @@ internal import ShardKV
 /// The keys of an `InMemoryStore`, and what each call does to them.
 struct MemoryContents {
     private struct Record {
-        /// Nil = deleted or expired. Watches need to know.
+        /// The value, or nil for a tombstone, from which watches learn that the key was deleted or has expired.
         var value: [UInt8]?
         var version: Entry.Version
-        /// Nil = never expires.
+        /// When the value expires, or nil if it never does.
         var deadline: Duration?
     }
 
     private var records: [[UInt8]: Record] = [:]
     private var now = Duration.zero
-    /// It begins at 1, so that no cursor is 0.
+    /// The version of the latest write. It starts at 1, so that no watch cursor is 0.
     private(set) var newestVersion: Entry.Version = 1
 
     var count: Int { records.values.count { $0.value != nil } }
@@ -33,7 +33,7 @@ struct MemoryContents {
     }
 
     /// The newest state of each watched key that has changed after `version`, the oldest first.
-    /// - Parameter version: nil = all values, and no deletes.
+    /// - Parameter version: pass nil to get all existing values and no deletions.
     func events(of watch: Watch.Position, after version: Entry.Version?) -> [Watch.Event] {
         let changed = records.filter { key, record in
             (watch.isPrefix ? key.starts(with: watch.key) : key == watch.key)
@@ -83,7 +83,7 @@ struct MemoryContents {
         let succeeded = transaction.checks.allSatisfy { holds($0.condition, for: $0.key) }
         var (changed, results) = (self, [KeyOperation.Outcome]())
         for operation in succeeded ? transaction.then : transaction.otherwise {
-            // All that a transaction writes has one version.
+            // All writes of a transaction get the same version.
             let written = changed.newestVersion
             changed.newestVersion = newestVersion
             results.append(try changed.perform(operation))
