@@ -45,6 +45,7 @@ let package = Package(
         .target(name: "CLinux"),
         .systemLibrary(name: "CEdit", pkgConfig: "libedit", providers: [.apt(["libedit-dev"])]),
         .systemLibrary(name: "CSubreaper"),
+        .systemLibrary(name: "CFloatText"),
         .module("KVCore"),
 
         // Layer 2
@@ -56,7 +57,7 @@ let package = Package(
         .module("KVRegistry", ["KVCore", "CLinux", .nioCore, .nioPosix, .nioHTTP1]),
 
         // Layer 3
-        .module("KVRedis", ["COpenSSL", "KVCore", "KVWire"]),
+        .module("KVRedis", ["CFloatText", "COpenSSL", "KVCore", "KVWire"]),
         .module("KVMembership", ["KVCore", "KVWire", "KVSharding", "KVRegistry"]),
         .module(
             "KVNode",

@@ -31,9 +31,11 @@ package struct CommandInfo: Sendable {
         static var write: Flags { Flags(rawValue: 1) }
         static var noMulti: Flags { Flags(rawValue: 2) }
         static var noScript: Flags { Flags(rawValue: 4) }
+        /// It needs a script worker, and so cannot be part of a script.
+        static var script: Flags { Flags(rawValue: 8).union(.noScript) }
     }
 
-    typealias Body = @Sendable (borrowing Call) throws(CommandError) -> Void
+    typealias Body = @Sendable (Call) throws -> Void
 
     struct Row {
         let name: StaticString
@@ -62,6 +64,8 @@ package struct CommandInfo: Sendable {
     package var session: SessionCommand? { row.pointee.session }
     /// It can be part of a Run.
     package var isInterpreted: Bool { row.pointee.body != nil }
+
+    var needsScriptWorker: Bool { row.pointee.flags.contains(.script) }
 
     package func accepts(argumentCount count: Int) -> Bool { arity < 0 ? count >= -arity : count == arity }
     package var arityError: String { "ERR wrong number of arguments for '\(name)' command" }

@@ -6,16 +6,23 @@ package enum RunFailure: Error {
     case malformed
     /// The replies exceed their limit.
     case longReply
+    /// An atomic Run would hold its shard for too long.
+    case longRun
     /// No script may start now. The Run can be retried.
     case scriptsBusy
 }
 
 /// Executes commands on a keyspace. It does no I/O, and belongs to one thread.
 package final class Interpreter {
-    /// The size beyond which a hash, set, list or sorted set may not grow, in bytes.
-    package var maxCollectionBytes: Int
+    private static var maxCommands: Int { 128 }
+    private static var usualReplyBytes: Int { 1 << 20 }
 
-    private let scripts: (any ScriptRunner)?
+    /// The size beyond which a hash, set, list or sorted set may not grow, in bytes.
+    @exclusivity(unchecked) package var maxCollectionBytes: Int
+
+    let scripts: (any ScriptRunner)?
+    let budget = WorkBudget()
+    @exclusivity(unchecked) var publisher = Publisher()
     private let parser = CommandParser()
 
     package init(scripts: (any ScriptRunner)?, maxCollectionBytes: Int) {
@@ -23,21 +30,119 @@ package final class Interpreter {
         self.maxCollectionBytes = maxCollectionBytes
     }
 
-    /// Executes the commands of a Run, and writes one reply for each. Returns the number of commands that did not run.
+    /// Executes the commands of a Run, and writes one reply for each. A Run that is not atomic ends early if it grows
+    /// large, or before a script that may not start yet.
+    /// - Returns: the number of commands at the end that did not run.
     package func run(
-        _ commands: Bytes, atomic: Bool, maxReplyBytes: Int, in keyspace: any Keyspace, reply: ReplyWriter
+        _ commands: Bytes,
+        atomic: Bool,
+        maxReplyBytes: Int,
+        in keyspace: any Keyspace,
+        reply: ReplyWriter
     ) throws(RunFailure) -> Int {
-        var rest = commands
+        budget.reset()
+        publisher.reset()
+        let start = reply.output.count
+        let replyLimit = start + min(maxReplyBytes, .max - start)
+        let usualLimit = start + min(maxReplyBytes / 4, Self.usualReplyBytes)
+        var (rest, executed, hasRunScript) = (commands, 0, false)
         while !rest.isEmpty {
-            guard case .complete(let arguments, let length) = parser.parse(rest) else { throw .malformed }
-            execute(arguments, in: keyspace, reply: reply)
-            rest = rest.part(length..<rest.count)
+            let mayEnd = !atomic && executed > 0
+            if mayEnd,
+                executed == Self.maxCommands || reply.output.count >= usualLimit || budget.isLow || keyspace.isFull
+            {
+                return try count(rest)
+            }
+            let arguments = try takeCommand(from: &rest)
+            let info = CommandTable.find(name: arguments[0])
+            if info?.needsScriptWorker == true {
+                if !(atomic && hasRunScript), scripts?.isReady == false {
+                    guard mayEnd else { throw .scriptsBusy }
+                    return try 1 + count(rest)
+                }
+                hasRunScript = true
+            }
+            execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
+            executed += 1
+            if reply.output.count > replyLimit { throw .longReply }
+            if atomic, budget.isExhausted { throw .longRun }
         }
         return 0
     }
 
     /// Executes one command of a script, and writes its reply.
     package func execute(_ arguments: Arguments, in keyspace: any Keyspace, reply: ReplyWriter) {
-        reply.error(CommandTable.unknownCommandError(arguments))
+        budget.reset()
+        publisher.reset()
+        let info = arguments.first.flatMap(CommandTable.find)
+        if info?.isAllowedInScripts == false { return reply.error("ERR This Redis command is not allowed from script") }
+        let replyLimit = reply.output.count + max(keyspace.maxValueBytes, Self.usualReplyBytes)
+        execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
+    }
+
+    private func execute(
+        _ info: CommandInfo?,
+        _ arguments: Arguments,
+        in keyspace: any Keyspace,
+        reply: ReplyWriter,
+        replyLimit: Int
+    ) {
+        let start = reply.output.count
+        do {
+            try budget.spend(32 + 4 * arguments.count)
+            guard let info else { throw CommandError(CommandTable.unknownCommandError(arguments)) }
+            guard info.accepts(argumentCount: arguments.count) else { throw CommandError(info.arityError) }
+            guard let body = info.row.pointee.body else {
+                throw CommandError("ERR '\(info.name)' works only on a connection to the Redis port")
+            }
+            // A script may only read some of its keys. Its writes are checked when it makes them.
+            let writing = info.writes && !info.needsScriptWorker
+            for index in info.keyIndices(in: arguments) {
+                if let obstacle = keyspace.obstacle(to: arguments[index], writing: writing) {
+                    throw CommandError(obstacle.errorReply)
+                }
+            }
+            try body(
+                Call(
+                    info: info,
+                    arguments: arguments,
+                    keyspace: keyspace,
+                    reply: reply,
+                    replyLimit: replyLimit,
+                    interpreter: self
+                )
+            )
+        } catch {
+            reply.output.truncate(to: start)
+            reply.error((error as? CommandError)?.text ?? "ERR \(error)")
+        }
+    }
+
+    private func takeCommand(from rest: inout Bytes) throws(RunFailure) -> Arguments {
+        guard case .complete(let arguments, let length) = parser.parse(rest), !arguments.isEmpty else {
+            throw .malformed
+        }
+        rest = rest.part(length..<rest.count)
+        return arguments
+    }
+
+    private func count(_ commands: Bytes) throws(RunFailure) -> Int {
+        var (rest, count) = (commands, 0)
+        while !rest.isEmpty {
+            _ = try takeCommand(from: &rest)
+            count += 1
+        }
+        return count
+    }
+}
+
+extension KeyObstacle {
+    package var errorReply: String {
+        switch self {
+        case .denied: "NOPERM this user has no permissions to access one of the keys used as arguments"
+        case .otherSlot: "CROSSSLOT Keys in request don't hash to the same slot"
+        case .tooLong: "ERR the key is longer than the cluster's limit"
+        case .readOnly: "ERR Write commands are not allowed from read-only scripts."
+        }
     }
 }

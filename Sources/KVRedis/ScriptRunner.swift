@@ -10,7 +10,12 @@ package struct ScriptCall {
     package var maxCollectionBytes: Int
 
     package init(
-        sha: Bytes, source: Bytes, keys: Arguments, arguments: Arguments, isReadOnly: Bool, maxCollectionBytes: Int
+        sha: Bytes,
+        source: Bytes,
+        keys: Arguments,
+        arguments: Arguments,
+        isReadOnly: Bool,
+        maxCollectionBytes: Int
     ) {
         self.sha = sha
         self.source = source
@@ -28,7 +33,7 @@ package protocol ScriptRunner: AnyObject {
 
     /// The event loop calls this at the start of each pass.
     func beginPass()
-    /// The interpreter calls this before the first script of each Run, whose scripts share one time limit.
+    /// The node calls this before each Run, whose scripts share one time limit.
     func beginRun()
     /// Writes exactly one reply. A script that fails or is killed changes nothing in the keyspace.
     func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter)

@@ -110,6 +110,7 @@ final class RunExecutor {
             switch error {
             case .malformed: throw .invalid(.malformedCommands)
             case .longReply: throw .longReply
+            case .longRun: throw .longRun
             case .scriptsBusy: throw .notReady(shard: shard)
             }
         }

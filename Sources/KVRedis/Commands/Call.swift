@@ -1,13 +1,77 @@
+internal import KVWire
+
 /// The error reply of a command.
 struct CommandError: Error {
     let text: String
 
     init(_ text: String) { self.text = text }
+
+    static let syntax = Self("ERR syntax error")
+    static let wrongType = Self("WRONGTYPE Operation against a key holding the wrong kind of value")
+    static let notInteger = Self("ERR value is not an integer or out of range")
+    static let notFloat = Self("ERR value is not a valid float")
+    static let overflow = Self("ERR increment or decrement would overflow")
+    static let noSuchKey = Self("ERR no such key")
 }
 
-/// One command, with all that it may use.
+/// One command, whose arity and keys have been checked, with all that it may use.
+///
+/// A command must not throw after its first write. It may throw after it has begun its reply, which is then replaced.
 struct Call {
+    let info: CommandInfo
     let arguments: Arguments
     let keyspace: any Keyspace
     let reply: ReplyWriter
+    /// The size that the reply's buffer must not exceed, in bytes.
+    let replyLimit: Int
+    let interpreter: Interpreter
+
+    var count: Int { arguments.count }
+    var key: Bytes { arguments[1] }
+    var now: Int { Int(keyspace.now) }
+    var budget: WorkBudget { interpreter.budget }
+    var arityError: CommandError { CommandError(info.arityError) }
+    var invalidExpiry: CommandError { CommandError("ERR invalid expire time in '\(info.name)' command") }
+
+    subscript(index: Int) -> Bytes { arguments[index] }
+
+    func integer(_ index: Int) throws -> Int {
+        guard let value = arguments[index].integer else { throw CommandError.notInteger }
+        return value
+    }
+
+    /// The optional count of LPOP, SPOP and ZPOPMIN.
+    func popCount() throws -> Int? {
+        guard count > 2 else { return nil }
+        guard count == 3 else { throw CommandError.syntax }
+        guard let value = arguments[2].integer, value >= 0 else {
+            throw CommandError("ERR value is out of range, must be positive")
+        }
+        return value
+    }
+
+    /// The start of an argument, for an error message.
+    func excerpt(_ index: Int) -> String { String(decoding: arguments[index].prefix(128), as: UTF8.self) }
+
+    /// Writes one element of a reply that could otherwise grow far beyond the stored data.
+    func replyWithinLimit(_ value: Bytes?) throws {
+        guard reply.output.count + (value?.count ?? 0) <= replyLimit else {
+            throw CommandError("ERR the reply would be too large; ask for fewer values at a time")
+        }
+        reply.bulk(value)
+    }
+
+    func find(_ key: Bytes) -> KeyspaceRecord? { keyspace.find(key, in: .key) }
+
+    /// The collection at the command's key, which is empty if the key has no value.
+    func collection(_ type: ValueType) throws -> StoredCollection { try collection(type, at: key) }
+
+    func collection(_ type: ValueType, at key: Bytes) throws -> StoredCollection {
+        try StoredCollection(type, key: key, record: find(key), budget: budget)
+    }
+
+    /// Writes a collection back, or deletes its key if it is empty.
+    func store(_ collection: StoredCollection) throws {
+        try collection.store(in: keyspace, maxBytes: min(interpreter.maxCollectionBytes, keyspace.maxValueBytes))
+    }
 }

@@ -94,7 +94,10 @@ package final class CommandParser {
     /// Reads a line such as `$5`. Returns nil if it succeeds.
     @inline(__always)
     private static func readHeader(
-        _ marker: Unicode.Scalar, from input: Bytes, at offset: inout Int, into number: inout Int
+        _ marker: Unicode.Scalar,
+        from input: Bytes,
+        at offset: inout Int,
+        into number: inout Int
     ) -> Result? {
         guard offset < input.count else { return .incomplete(needed: offset + 1) }
         guard input[offset] == UInt8(ascii: marker) else {

@@ -1,4 +1,3 @@
-internal import Glibc
 package import KVWire
 
 /// Appends replies to a buffer. In RESP2, the types of RESP3 take the forms that Redis gives them.
@@ -76,6 +75,12 @@ package struct ReplyWriter {
 extension Int {
     static var maxDecimalBytes: Int { 20 }
 
+    func withDecimal(_ body: (Bytes) throws -> Void) rethrows {
+        try withUnsafeTemporaryAllocation(byteCount: Self.maxDecimalBytes, alignment: 1) {
+            try body(Bytes(start: $0.baseAddress, count: writeDecimal(to: $0.baseAddress!)))
+        }
+    }
+
     /// Writes the number without allocating, and returns its length in bytes.
     func writeDecimal(to start: UnsafeMutableRawPointer) -> Int {
         var (length, rest) = (self < 0 ? 2 : 1, magnitude)
@@ -89,15 +94,5 @@ extension Int {
             rest /= 10
         } while rest > 0
         return length
-    }
-}
-
-extension Double {
-    /// The number as Redis 7.0 prints it: `%.17g`.
-    package var redisText: String {
-        if magnitude < 1e15, let whole = Int(exactly: self) { return String(whole) }
-        return String(unsafeUninitializedCapacity: 32) { text in
-            Int(withVaList([self]) { vsnprintf(text.baseAddress, text.count, "%.17g", $0) })
-        }
     }
 }

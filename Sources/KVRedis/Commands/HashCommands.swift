@@ -1,0 +1,69 @@
+enum HashCommands {
+    static func get(_ call: Call, many: Bool) throws {
+        try CollectionCommands.look(call, in: .hash, many: many) { try call.replyWithinLimit($0?.value) }
+    }
+
+    static func valueLength(_ call: Call) throws {
+        try CollectionCommands.look(call, in: .hash) { call.reply.integer($0?.value.count ?? 0) }
+    }
+
+    static func list(_ call: Call, fields: Bool, values: Bool) throws {
+        let hash = try call.collection(.hash)
+        fields && values ? call.reply.map(hash.count) : call.reply.array(hash.count)
+        for item in hash.items {
+            if fields { call.reply.bulk(item.name) }
+            if values { call.reply.bulk(item.value) }
+        }
+    }
+
+    static func set(_ call: Call, countingNewFields: Bool) throws {
+        guard call.count % 2 == 0 else { throw call.arityError }
+        var hash = try call.collection(.hash)
+        let oldCount = hash.count
+        for index in stride(from: 2, to: call.count, by: 2) {
+            try hash.put(.init(name: call[index], value: call[index + 1]))
+        }
+        try call.store(hash)
+        countingNewFields ? call.reply.integer(hash.count - oldCount) : call.reply.ok()
+    }
+
+    static func setIfAbsent(_ call: Call) throws {
+        var hash = try call.collection(.hash)
+        guard try hash.position(of: call[2]) == nil else { return call.reply.integer(0) }
+        try store(call[3], in: &hash, call)
+        call.reply.integer(1)
+    }
+
+    static func increment(_ call: Call) throws {
+        let amount = try call.integer(3)
+        var hash = try call.collection(.hash)
+        guard let number = try number(in: &hash, call).integer else {
+            throw CommandError("ERR hash value is not an integer")
+        }
+        guard case (let sum, false) = number.addingReportingOverflow(amount) else { throw CommandError.overflow }
+        try sum.withDecimal { try store($0, in: &hash, call) }
+        call.reply.integer(sum)
+    }
+
+    static func incrementByFloat(_ call: Call) throws {
+        guard let amount = FloatText(longDouble: call[3]) else { throw CommandError.notFloat }
+        if amount.double()?.isInfinite == true { throw CommandError("ERR value is NaN or Infinity") }
+        var hash = try call.collection(.hash)
+        guard let number = FloatText(longDouble: try number(in: &hash, call)) else {
+            throw CommandError("ERR hash value is not a float")
+        }
+        let sum = try number.adding(amount, within: call.budget)
+        try sum.withUnsafeBytes { try store($0, in: &hash, call) }
+        call.reply.bulk(sum)
+    }
+
+    /// The value of the command's field, where a missing field counts as 0.
+    private static func number(in hash: inout StoredCollection, _ call: Call) throws -> Bytes {
+        try hash.item(named: call[2])?.value ?? Bytes(literal: "0")
+    }
+
+    private static func store(_ value: Bytes, in hash: inout StoredCollection, _ call: Call) throws {
+        try hash.put(.init(name: call[2], value: value))
+        try call.store(hash)
+    }
+}

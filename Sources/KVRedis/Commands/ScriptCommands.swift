@@ -1,0 +1,99 @@
+/// Keeps the sources of scripts as records, so that EVALSHA works at every node and after a failover.
+enum ScriptCommands {
+    /// How long EVAL keeps a script, in milliseconds. SCRIPT LOAD keeps it until SCRIPT FLUSH.
+    private static var retention: Int64 { 24 * 3_600_000 }
+    private static let noScript = CommandError("NOSCRIPT No matching script. Please use EVAL.")
+
+    static func evaluate(_ call: Call) throws {
+        let keyCount = try keyCount(call)
+        try call.budget.spend(call[1].count / 8)
+        try call[1].sha1Hex.withUnsafeBytes { sha in
+            if call.info.writes { try keep(call[1], as: sha, until: call.keyspace.now + retention, call) }
+            try run(call[1], sha: sha, keyCount: keyCount, call)
+        }
+    }
+
+    static func evaluateStored(_ call: Call) throws {
+        guard call[1].count == 40 else { throw noScript }
+        let keyCount = try keyCount(call)
+        try withSource(named: call[1], call) { sha, source in
+            guard let source else { throw noScript }
+            try run(source, sha: sha, keyCount: keyCount, call)
+        }
+    }
+
+    static func manage(_ call: Call) throws {
+        switch call[1] {
+        case "load" where call.count == 3:
+            let sha = call[2].sha1Hex
+            try sha.withUnsafeBytes { try keep(call[2], as: $0, until: 0, call) }
+            call.reply.bulk(sha)
+        case "exists" where call.count > 2:
+            call.reply.array(call.count - 2)
+            for name in call.arguments.dropFirst(2) {
+                withSource(named: name, call) { _, source in call.reply.integer(source == nil ? 0 : 1) }
+            }
+        case "show" where call.count == 3:
+            try withSource(named: call[2], call) { _, source in
+                guard let source else { throw noScript }
+                call.reply.bulk(source)
+            }
+        case "load", "exists", "show":
+            throw CommandError("ERR wrong number of arguments for 'script|\(call[1].text.lowercased())' command")
+        default:
+            throw CommandError(
+                "ERR unknown subcommand '\(call.excerpt(1))'. SCRIPT has LOAD, EXISTS, SHOW and, outside MULTI, FLUSH."
+            )
+        }
+    }
+
+    private static func keyCount(_ call: Call) throws -> Int {
+        let count = try call.integer(2)
+        guard count <= call.count - 3 else {
+            throw CommandError("ERR Number of keys can't be greater than number of args")
+        }
+        guard count >= 0 else { throw CommandError("ERR Number of keys can't be negative") }
+        return count
+    }
+
+    private static func runner(_ call: Call) throws -> any ScriptRunner {
+        guard let runner = call.interpreter.scripts else { throw CommandError("ERR this node cannot run scripts") }
+        return runner
+    }
+
+    /// Lends the SHA-1 in lowercase, and its script if there is one.
+    private static func withSource(named name: Bytes, _ call: Call, _ body: (Bytes, Bytes?) throws -> Void) rethrows {
+        guard name.count == 40 else { return try body(name, nil) }
+        try withUnsafeTemporaryAllocation(byteCount: 40, alignment: 1) { sha in
+            for index in 0..<40 { sha[index] = name[index].lowercased }
+            try body(Bytes(sha), call.keyspace.find(Bytes(sha), in: .script)?.value)
+        }
+    }
+
+    /// Stores a script if it compiles. A stored one is renewed at most once an hour, so most calls write nothing.
+    private static func keep(_ source: Bytes, as sha: Bytes, until deadline: Int64, _ call: Call) throws {
+        if let old = call.keyspace.find(sha, in: .script) {
+            if old.expiresAt != 0, deadline == 0 || old.expiresAt < deadline - 3_600_000 {
+                call.keyspace.expire(sha, in: .script, at: deadline)
+            }
+            return
+        }
+        guard source.count <= call.keyspace.maxValueBytes else {
+            throw CommandError("ERR the script is longer than \(call.keyspace.maxValueBytes) bytes")
+        }
+        if let error = try runner(call).compileError(of: source) { throw CommandError(error) }
+        call.keyspace.set(sha, in: .script, to: source, expiresAt: deadline)
+    }
+
+    private static func run(_ source: Bytes, sha: Bytes, keyCount: Int, _ call: Call) throws {
+        let script = ScriptCall(
+            sha: sha,
+            source: source,
+            keys: call.arguments.rebased(3..<3 + keyCount),
+            arguments: call.arguments.rebased(3 + keyCount..<call.count),
+            isReadOnly: !call.info.writes,
+            maxCollectionBytes: call.interpreter.maxCollectionBytes
+        )
+        try runner(call).run(script, in: call.keyspace, reply: call.reply)
+    }
+}

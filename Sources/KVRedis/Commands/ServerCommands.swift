@@ -1,0 +1,13 @@
+/// The commands without keys that can be part of a transaction or a script.
+enum ServerCommands {
+    static func ping(_ call: Call) throws {
+        guard call.count <= 2 else { throw call.arityError }
+        call.count == 2 ? call.reply.bulk(call[1]) : call.reply.status("PONG")
+    }
+
+    static func time(_ call: Call) {
+        call.reply.array(2)
+        call.reply.bulk(String(call.now / 1000))
+        call.reply.bulk(String(call.now % 1000 * 1000))
+    }
+}

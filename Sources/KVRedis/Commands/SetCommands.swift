@@ -1,0 +1,51 @@
+enum SetCommands {
+    static func add(_ call: Call) throws {
+        var set = try call.collection(.set)
+        let oldCount = set.count
+        for member in call.arguments.dropFirst(2) { try set.put(.init(name: member)) }
+        if set.count > oldCount { try call.store(set) }
+        call.reply.integer(set.count - oldCount)
+    }
+
+    static func members(_ call: Call) throws {
+        let set = try call.collection(.set)
+        call.reply.set(set.count)
+        for item in set.items { call.reply.bulk(item.name) }
+    }
+
+    static func move(_ call: Call) throws {
+        guard call.find(call.key) != nil else { return call.reply.integer(0) }
+        var (source, destination) = (try call.collection(.set), try call.collection(.set, at: call[2]))
+        guard let position = try source.position(of: call[3]) else { return call.reply.integer(0) }
+        call.reply.integer(1)
+        if call.key.equals(call[2]) { return }
+        // Only the set that grows can be refused, so it goes first.
+        if try destination.position(of: call[3]) == nil {
+            try destination.put(.init(name: call[3]))
+            try call.store(destination)
+        }
+        source.remove(at: [position])
+        try call.store(source)
+    }
+
+    static func pop(_ call: Call) throws {
+        let count = try call.popCount()
+        var set = try call.collection(.set)
+        var generator = SeededGenerator(state: call.keyspace.version ^ UInt64(truncatingIfNeeded: call.now << 20))
+        let positions = set.items.indices.shuffled(using: &generator).prefix(count ?? 1)
+        if count != nil { call.reply.set(positions.count) } else if set.isEmpty { call.reply.null() }
+        for position in positions { call.reply.bulk(set.items[position].name) }
+        if set.remove(at: positions) > 0 { try call.store(set) }
+    }
+}
+
+/// The wyrand generator. Unlike the system's, it makes no system call, and a simulation can replay it.
+private struct SeededGenerator: RandomNumberGenerator {
+    var state: UInt64
+
+    mutating func next() -> UInt64 {
+        state &+= 0xA076_1D64_78BD_642F
+        let product = state.multipliedFullWidth(by: state ^ 0xE703_7ED1_A0B4_28DB)
+        return product.high ^ product.low
+    }
+}

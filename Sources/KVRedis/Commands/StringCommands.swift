@@ -1,0 +1,177 @@
+enum StringCommands {
+    /// The options of SET and GETEX.
+    private struct Options {
+        private(set) var (nx, xx, get) = (false, false, false)
+        private(set) var (keepTTL, persist) = (false, false)
+        private var expiry: (format: TimeFormat, index: Int)?
+
+        init(_ call: Call, isSet: Bool) throws {
+            var index = isSet ? 3 : 2
+            while index < call.count {
+                switch call[index] {
+                case "nx" where isSet && !xx: nx = true
+                case "xx" where isSet && !nx: xx = true
+                case "get" where isSet: get = true
+                case "keepttl" where isSet && expiry == nil: keepTTL = true
+                case "persist" where !isSet && expiry == nil: persist = true
+                case let option:
+                    index += 1
+                    guard let format = TimeFormat(option: option), format == expiry?.format ?? format,
+                        !keepTTL, !persist, index < call.count
+                    else { throw CommandError.syntax }
+                    expiry = (format, index)
+                }
+                index += 1
+            }
+        }
+
+        func deadline(for call: Call) throws -> Int64? { try expiry.map { try call.deadline($0.index, $0.format) } }
+    }
+
+    static func get(_ call: Call) throws { call.reply.bulk(try call.string()?.value) }
+    static func length(_ call: Call) throws { call.reply.integer(try call.string()?.value.count ?? 0) }
+
+    static func set(_ call: Call) throws {
+        let options = try Options(call, isSet: true)
+        let deadline = try options.deadline(for: call)
+        let needsOld = options.nx || options.xx || options.keepTTL
+        let old = options.get ? try call.string() : needsOld ? call.find(call.key) : nil
+        let isRefused = old == nil ? options.xx : options.nx
+        options.get ? call.reply.bulk(old?.value) : isRefused ? call.reply.null() : call.reply.ok()
+        if isRefused { return }
+        if let deadline, deadline <= call.now { return call.keyspace.delete(call.key, in: .key) }
+        try call.store(call[2], expiresAt: options.keepTTL ? old?.expiresAt : deadline)
+    }
+
+    static func setExpiring(_ call: Call, _ format: TimeFormat) throws {
+        try call.store(call[3], expiresAt: call.deadline(2, format))
+        call.reply.ok()
+    }
+
+    static func getAndSet(_ call: Call) throws {
+        try get(call)
+        try call.store(call[2], expiresAt: nil)
+    }
+
+    static func getAndDelete(_ call: Call) throws {
+        guard let old = try call.string() else { return call.reply.null() }
+        call.keyspace.delete(call.key, in: .key)
+        call.reply.bulk(old.value)
+    }
+
+    static func getAndExpire(_ call: Call) throws {
+        let options = try Options(call, isSet: false)
+        guard let old = try call.string() else { return call.reply.null() }
+        if let deadline = try options.deadline(for: call) { KeyCommands.expireKey(of: call, at: deadline) }
+        if options.persist, old.expiresAt != 0 { call.keyspace.expire(call.key, in: .key, at: 0) }
+        call.reply.bulk(old.value)
+    }
+
+    static func getMany(_ call: Call) throws {
+        call.reply.array(call.count - 1)
+        for key in call.arguments.dropFirst() {
+            let value = call.find(key).map { ValueType.split($0.value) }
+            try call.replyWithinLimit(value?.type == .string ? value?.content : nil)
+        }
+    }
+
+    static func setMany(_ call: Call, overwriting: Bool) throws {
+        guard call.count % 2 == 1 else { throw call.arityError }
+        let keys = stride(from: 1, to: call.count, by: 2)
+        if !overwriting, keys.contains(where: { call.find(call[$0]) != nil }) { return call.reply.integer(0) }
+        for index in keys { try call.checkSize(of: call[index + 1]) }
+        for index in keys { try call.store(call[index + 1], at: call[index], expiresAt: nil) }
+        overwriting ? call.reply.ok() : call.reply.integer(1)
+    }
+
+    static func increment(_ call: Call, by amount: Int) throws {
+        let old = try call.string()
+        guard let number = old == nil ? 0 : old?.value.integer else { throw CommandError.notInteger }
+        guard case (let sum, false) = number.addingReportingOverflow(amount) else { throw CommandError.overflow }
+        try sum.withDecimal { try call.store($0, expiresAt: old?.expiresAt) }
+        call.reply.integer(sum)
+    }
+
+    static func decrement(_ call: Call) throws {
+        let amount = try call.integer(2)
+        guard amount != .min else { throw CommandError("ERR decrement would overflow") }
+        try increment(call, by: -amount)
+    }
+
+    static func incrementByFloat(_ call: Call) throws {
+        let old = try call.string()
+        guard let number = FloatText(longDouble: old?.value ?? Bytes(literal: "0")),
+            let amount = FloatText(longDouble: call[2])
+        else { throw CommandError.notFloat }
+        let sum = try number.adding(amount, within: call.budget)
+        try sum.withUnsafeBytes { try call.store($0, expiresAt: old?.expiresAt) }
+        call.reply.bulk(sum)
+    }
+
+    static func getRange(_ call: Call) throws {
+        let (start, stop) = (try call.integer(2), try call.integer(3))
+        let value = try call.string()?.value ?? .empty
+        // Unlike in a list, a stop before the first byte means the first byte.
+        func position(_ index: Int) -> Int { index < 0 ? max(value.count + index, 0) : index }
+        let (first, last) = (position(start), min(position(stop), value.count - 1))
+        let isEmpty = first > last || (start < 0 && stop < start)
+        call.reply.bulk(isEmpty ? Bytes.empty : value.part(first..<last + 1))
+    }
+
+    static func append(_ call: Call) throws {
+        let old = try call.string()
+        try overwrite(old, from: old?.value.count ?? 0, with: call[2], call)
+    }
+
+    static func setRange(_ call: Call) throws {
+        let offset = try call.integer(2)
+        guard offset >= 0 else { throw CommandError("ERR offset is out of range") }
+        if call[3].isEmpty { return try length(call) }
+        try overwrite(call.string(), from: offset, with: call[3], call)
+    }
+
+    private static func overwrite(_ old: KeyspaceRecord?, from offset: Int, with patch: Bytes, _ call: Call) throws {
+        guard offset <= call.keyspace.maxValueBytes - patch.count else { throw call.longString }
+        let size = max(old?.value.count ?? 0, offset + patch.count)
+        try call.budget.spend(size / 16)
+        try withUnsafeTemporaryAllocation(byteCount: size, alignment: 1) { value in
+            value.initializeMemory(as: UInt8.self, repeating: 0)
+            value.copyMemory(from: old?.value ?? .empty)
+            UnsafeMutableRawBufferPointer(rebasing: value[offset...]).copyMemory(from: patch)
+            try call.store(Bytes(value), expiresAt: old?.expiresAt)
+        }
+        call.reply.integer(size)
+    }
+}
+
+extension Call {
+    fileprivate var longString: CommandError {
+        CommandError("ERR string exceeds maximum allowed size (\(keyspace.maxValueBytes) bytes)")
+    }
+
+    /// The string at the command's key.
+    fileprivate func string() throws -> KeyspaceRecord? {
+        guard var record = find(key) else { return nil }
+        guard case (.string, let content) = ValueType.split(record.value) else { throw CommandError.wrongType }
+        record.value = content
+        return record
+    }
+
+    fileprivate func deadline(_ index: Int, _ format: TimeFormat) throws -> Int64 {
+        let amount = try integer(index)
+        guard amount > 0 else { throw invalidExpiry }
+        return try format.deadline(amount, for: self)
+    }
+
+    fileprivate func checkSize(of string: Bytes) throws {
+        let size = string.count + (ValueType.isMarked(string) ? ValueType.headerBytes : 0)
+        guard size <= keyspace.maxValueBytes else { throw longString }
+    }
+
+    fileprivate func store(_ string: Bytes, at otherKey: Bytes? = nil, expiresAt: Int64?) throws {
+        try checkSize(of: string)
+        func set(_ value: Bytes) { keyspace.set(otherKey ?? key, in: .key, to: value, expiresAt: expiresAt ?? 0) }
+        guard ValueType.isMarked(string) else { return set(string) }
+        ValueType.string.withValue(contentBytes: string.count, fill: { $0.write(string) }, set)
+    }
+}
