@@ -213,6 +213,15 @@ extension Server {
         #expect(keys.union(try watch.next().map { $0.prefix { $0 != "=" } }).count == count)
     }
 
+    @Test func anInterruptedWatchStillKnowsThatTheExistingValuesAreComplete() throws {
+        let server = Server(shardCount: 1)
+        let watch = Watch("k", withExisting: true, at: server)
+        while !watch.pending.isWaiting { _ = try watch.next() }
+        server.handler.waitingRoom.endWaits(isDraining: false)
+        server.run()
+        #expect(watch.pending.response?.isExistingComplete == true)
+    }
+
     /// The copy takes minutes, while other keys are deleted all the time.
     @Test(arguments: [1, 8]) func aSlowFirstCopyFinishes(shardCount: Int) throws {
         let server = Server(shardCount: shardCount)

@@ -113,7 +113,7 @@ struct MethodTests {
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))
-        let numbers = Array(0...21) + Array(0x100...0x106) as [UInt16]
+        let numbers = Array(0...22) + Array(0x100...0x106) as [UInt16]
         #expect(Method.all.map(\.method.rawValue) == numbers)
     }
 }
