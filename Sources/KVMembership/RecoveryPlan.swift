@@ -111,7 +111,7 @@ struct RecoveryPlan: Sendable {
     }
 
     /// A copy that is known to have every acknowledged write wins. Otherwise, and among those, the greatest position
-    /// does. In a tie the exact copy wins, and then the node that the map lists first.
+    /// does. In a tie the exact copy wins, then one with witnessed Sets, and then the node that the map lists first.
     private static func choose(
         _ reports: [String: CopyReport],
         vouchers: [Voucher],
@@ -127,6 +127,7 @@ struct RecoveryPlan: Sendable {
                 position.version,
                 position.isMixed || position.version.isNone ? 0 : 1,
                 copy.newest,
+                copy.hasWitnessedSets ? 1 : 0,
                 -(owners.firstIndex(of: node) ?? owners.count)
             )
             return (winner: Winner(node: node, position: position.version, loss: loss), rank: rank)
