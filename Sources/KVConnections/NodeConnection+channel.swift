@@ -48,7 +48,7 @@ extension NodeConnection {
         let certificate = state.withLock { $0.certificate }
         if certificate.isForHost || certificate.names.contains(hello.node.lowercased()) { return }
         let message = "no TLS with \(endpoint): its certificate is not for \(endpoint.host), nor for \(hello.node)"
-        throw RPCError(.unavailable, message, reason: .stranger)
+        throw RPCError(.unavailable, message, reason: .wrongPeer)
     }
 
     /// Ends the connection, and returns when its socket is closed. A socket that is connecting closes afterwards.
@@ -143,7 +143,7 @@ private final class NodeConnectionHandler: ChannelInboundHandler {
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if let error = error as? TLSError {
             let message = "no TLS with \(connection.endpoint): \(error)"
-            return connection.end(RPCError(.unavailable, message, reason: .stranger))
+            return connection.end(RPCError(.unavailable, message, reason: .wrongPeer))
         }
         let message = "the connection was lost: \(NodeConnection.describe(error))"
         connection.end(RPCError(.unavailable, message))

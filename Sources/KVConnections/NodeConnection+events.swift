@@ -82,7 +82,7 @@ extension NodeConnection {
         case .goAway:
             let cause = frame.error
             // A rejected handshake means that the server expects TLS or another protocol, so a retry would fail too.
-            let reason: Reason = cause.code == .invalidArgument && isConnecting ? .stranger : .draining
+            let reason: Reason = cause.code == .invalidArgument && isConnecting ? .wrongPeer : .draining
             drain(RPCError(.unavailable, "the node ends the connection: \(cause.message)", reason: reason), drops: true)
         case .ping where frame.header.flags & FrameFlags.acknowledgement == 0:
             var answer = ByteBuffer()
@@ -130,7 +130,7 @@ extension NodeConnection {
             switch outcome.result(of: IntroduceRequest.self) {
             case .success(let response):
                 if let fault = introduction.fault(response) { self.end(fault) }
-            case .failure(let error): self.end(RPCError(.unavailable, "refused: \(error.message)", reason: .stranger))
+            case .failure(let error): self.end(RPCError(.unavailable, "refused: \(error.message)", reason: .wrongPeer))
             }
         }
         sendFirst(introduction.request, &state, completion)

@@ -201,7 +201,7 @@ package final class NodeConnections: RequestSender {
     package var wrongPeers: [String: String] {
         let recently = NodeConnection.now - 3 * ConnectBackoff.lastMilliseconds
         return state.withLock { $0.nodes }.compactMapValues {
-            $0.lastError?.reason == .stranger && $0.backoff.retryAt > recently ? $0.lastError?.message : nil
+            $0.lastError?.reason == .wrongPeer && $0.backoff.retryAt > recently ? $0.lastError?.message : nil
         }
     }
 

@@ -60,7 +60,7 @@ package struct ReplicationCoordinator: Sendable {
     /// The nodes that the views named at a change.
     private var nodesInViews: (change: UInt64, names: Set<String>) = (0, [])
     /// For each shard, what the node was last told.
-    private var published: [(publication: Publication?, leaseEnd: MonotonicTime)]
+    private var published: [(publication: ReplicaState?, leaseEnd: MonotonicTime)]
     /// R8: the nodes that this member's groups leave out, for each shard that has any. They get no grant.
     private var leftOut: [Int: Set<String>] = [:]
     private var copying: Set<Int> = []
@@ -467,7 +467,7 @@ package struct ReplicationCoordinator: Sendable {
 
     private mutating func publish(_ shard: Int) {
         output.staleLeases.insert(shard)
-        let publication = Publication(self[shard], known, isBeingDropped: proposals.drops(known.node, from: shard))
+        let publication = ReplicaState(self[shard], known, isBeingDropped: proposals.drops(known.node, from: shard))
         guard publication != published[shard - 1].publication else { return }
         // The old lease came from other replicas, so it is not valid in this view.
         if publication.joined > 0 { emit(.lease(shard, until: .zero)) }

@@ -65,7 +65,7 @@ package enum ReplicationAction: Sendable {
     /// The kept copy of a shard is not needed any more.
     case eraseCopy(Int)
     /// After this action, no request uses the old state.
-    case publish(Int, Publication)
+    case publish(Int, ReplicaState)
     /// The end of a shard's lease. Until then, reads need no other replica.
     case lease(Int, until: MonotonicTime)
     case answerHeartbeat(HeartbeatResponse)

@@ -30,7 +30,7 @@ extension Node {
     }
 
     /// Changes what requests may do. After this returns, no request uses the old state.
-    func publish(_ shard: Int, _ publication: Publication) {
+    func publish(_ shard: Int, _ publication: ReplicaState) {
         directory.set(publication, of: shard)
         let context = context
         let store = withStream(shard) { stream in

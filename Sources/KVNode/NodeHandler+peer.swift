@@ -10,7 +10,7 @@ extension NodeHandler {
             throw RPCError(
                 .permissionDenied,
                 "\(node.name) belongs to another cluster, \(node.cluster.name): the address is wrong",
-                reason: .stranger
+                reason: .wrongPeer
             )
         }
         let claim = ClusterSecret.Claim(

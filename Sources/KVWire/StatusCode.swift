@@ -69,7 +69,7 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     /// UNAVAILABLE: no process listens at the node's address. A server only relays it.
     case refused = 13
     /// UNAVAILABLE: the address leads to another node or cluster, or TLS fails. A server only relays it.
-    case stranger = 14
+    case wrongPeer = 14
     /// FAILED_PRECONDITION: the time in the request id is ahead of the server's clock. Nothing was written.
     case wrongClock = 15
     /// INVALID_ARGUMENT: the shard remembers this id from a different request. Nothing was written.

@@ -10,11 +10,11 @@ final class ClusterIdentity: Sendable {
 
     init(seeds: Set<String>) { self.seeds = seeds }
 
-    /// - Throws: UNAVAILABLE with the reason `stranger`.
+    /// - Throws: UNAVAILABLE with the reason `wrongPeer`.
     func check(_ hello: Hello, of node: String) throws(RPCError) {
         if hello.node != node, !seeds.contains(node) {
             let message = "node \(hello.node) answers at the address of \(node): correct the shard map"
-            throw RPCError(.unavailable, message, reason: .stranger)
+            throw RPCError(.unavailable, message, reason: .wrongPeer)
         }
         guard !hello.cluster.isEmpty else { return }
         let known = cluster.withLock { cluster in
@@ -25,7 +25,7 @@ final class ClusterIdentity: Sendable {
             let message =
                 "node \(hello.node) is of another cluster, \(hello.cluster), than this client, \(known): correct its address, "
                 + "or make a new client if the cluster was created again"
-            throw RPCError(.unavailable, message, reason: .stranger)
+            throw RPCError(.unavailable, message, reason: .wrongPeer)
         }
     }
 }

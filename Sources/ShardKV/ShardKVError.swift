@@ -125,7 +125,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
             replicaFailures: failure.replicas.map { replica in
                 let code = Code(status: replica.error.code)
                 var failure = ReplicaFailure(node: replica.node, code: code, message: replica.error.message)
-                failure.isWrongPeer = replica.error.reason == .stranger
+                failure.isWrongPeer = replica.error.reason == .wrongPeer
                 failure.isTransient = replica.error.isTransient
                 return failure
             }

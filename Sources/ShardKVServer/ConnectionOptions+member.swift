@@ -22,14 +22,14 @@ extension ConnectionOptions {
             throw RPCError(
                 .unavailable,
                 "the address of \(name) leads to \(hello.node) of another cluster: correct the shard map",
-                reason: .stranger
+                reason: .wrongPeer
             )
         }
         if hello.node != name {
             throw RPCError(
                 .unavailable,
                 "the address of \(name) leads to \(hello.node): correct the shard map",
-                reason: .stranger
+                reason: .wrongPeer
             )
         }
     }
@@ -58,7 +58,7 @@ extension ConnectionOptions {
         return Introduction(request: request) { response in
             secret.accepts(response.proof, of: claim, by: .server)
                 ? nil
-                : RPCError(.unavailable, "\(hello.node) does not know the cluster's secret", reason: .stranger)
+                : RPCError(.unavailable, "\(hello.node) does not know the cluster's secret", reason: .wrongPeer)
         }
     }
 }

@@ -66,7 +66,7 @@ extension DialedConnection {
     func exchangeTLS(_ step: () throws(TLSError) -> Void) -> Bool {
         var failure: RPCError?
         do throws(TLSError) { try step() } catch {
-            failure = RPCError(.unavailable, "no TLS with \(address): \(error)", reason: .stranger)
+            failure = RPCError(.unavailable, "no TLS with \(address): \(error)", reason: .wrongPeer)
         }
         let answer = loop.workspace.output.bytes
         if !answer.isEmpty && transmit(answer) != answer.count { failure = failure ?? Self.closed }
@@ -114,14 +114,14 @@ extension DialedConnection {
         case (.response, .introducing(let fault)):
             guard header.code == 0, let response = try? IntroduceResponse(decoding: payload) else {
                 let cause = RPCError(header: header, payload: payload)
-                throw RPCError(.unavailable, "refused: \(cause.message)", reason: .stranger)
+                throw RPCError(.unavailable, "refused: \(cause.message)", reason: .wrongPeer)
             }
             if let fault = fault(response) { throw fault }
             open()
         case (.goAway, _):
             let cause = RPCError(header: header, payload: payload)
             // A server that speaks TLS or another protocol will refuse the next attempt too.
-            let reason: Reason = cause.code == .invalidArgument && !isOpen ? .stranger : .draining
+            let reason: Reason = cause.code == .invalidArgument && !isOpen ? .wrongPeer : .draining
             retire(RPCError(.unavailable, "the node ends the connection: \(cause.message)", reason: reason))
         default: break
         }

@@ -118,6 +118,6 @@ package final class Dialer: Sendable {
     /// - Parameter failure: nil = the node was reached.
     func noteAttempt(at node: String, failure: RPCError?) {
         let now = Self.now
-        state.withLock { $0.wrongPeers[node] = failure.flatMap { $0.reason == .stranger ? ($0.message, now) : nil } }
+        state.withLock { $0.wrongPeers[node] = failure.flatMap { $0.reason == .wrongPeer ? ($0.message, now) : nil } }
     }
 }

@@ -146,7 +146,7 @@ final class LoopDialer {
         guard let peer = peers[connection.node], peer.address == connection.address else { return }
         let (least, most) = (Self.backoffMilliseconds.lowerBound, Self.backoffMilliseconds.upperBound)
         // A wrong peer stays wrong until an operator acts, so retry less often.
-        let wait = failure?.reason == .stranger ? 4 * most : min(least << min(peer.failedAttempts, 8), most)
+        let wait = failure?.reason == .wrongPeer ? 4 * most : min(least << min(peer.failedAttempts, 8), most)
         peer.failedAttempts = failure == nil ? 0 : peer.failedAttempts + 1
         peer.failure = failure.map { ($0, Dialer.now + wait) }
         shared.noteAttempt(at: connection.node, failure: failure)

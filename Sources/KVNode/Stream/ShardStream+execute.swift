@@ -280,7 +280,7 @@ extension ShardStream {
     // MARK: Entries without a call
 
     /// S12, then the opening entry of S1.
-    mutating func open(_ publication: Publication, _ context: StreamContext) {
+    mutating func open(_ publication: ReplicaState, _ context: StreamContext) {
         let counted = keeps(.joiningCounts) ? publication.others : publication.redirect.members.map(\.node)
         followers = publication.others.map { Follower(node: $0, counts: counted.contains($0)) }
         housekeeping.calls = nil

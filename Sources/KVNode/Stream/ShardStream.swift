@@ -98,7 +98,7 @@ struct ShardStream: ~Copyable {
 
     /// The number of the view in force; 0 = none.
     private(set) var view: UInt64 = 0
-    private(set) var publication: Publication?
+    private(set) var publication: ReplicaState?
     private(set) var role = ReplicaRole()
     private(set) var hasEnoughMembers = true
     /// Some replica may lack the table's values.
@@ -220,7 +220,7 @@ struct ShardStream: ~Copyable {
     // MARK: Views
 
     /// Takes on a view, or another role in it.
-    mutating func take(_ next: Publication, _ context: StreamContext) {
+    mutating func take(_ next: ReplicaState, _ context: StreamContext) {
         precondition(next.view >= view, "views follow each other")
         let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
         (view, role, publication) = (next.view, next.role, next)

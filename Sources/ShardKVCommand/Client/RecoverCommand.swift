@@ -205,7 +205,11 @@ struct RecoverCommand: AsyncParsableCommand {
         operatorOptions.gateways = options.gateways
         operatorOptions.welcome = { node, hello throws(RPCError) in
             if hello.node == node, hello.cluster == cluster { return nil }
-            throw RPCError(.unavailable, "another node or cluster answers at the address of \(node)", reason: .stranger)
+            throw RPCError(
+                .unavailable,
+                "another node or cluster answers at the address of \(node)",
+                reason: .wrongPeer
+            )
         }
         return Self.connections(to: map, operatorOptions)
     }

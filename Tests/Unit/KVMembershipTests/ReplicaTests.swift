@@ -51,7 +51,7 @@ import Testing
         known.isDurable = true
         #expect(ViewRules(replica, known).shouldRaise)
         replica.primary?.raise = .flushing
-        #expect(proposal == nil && Publication(replica, known, isBeingDropped: false).durableWrites == .all)
+        #expect(proposal == nil && ReplicaState(replica, known, isBeingDropped: false).durableWrites == .all)
         replica.primary?.raise = .flushed
         #expect(proposal?.durableWrites == .all)
     }

@@ -61,7 +61,7 @@ final class Replicas {
         joining: [Server] = [],
         isReady: Bool = true,
         isNew: Bool = true,
-        change: (inout Publication) -> Void = { _ in }
+        change: (inout ReplicaState) -> Void = { _ in }
     ) {
         if isNew { view += 1 }
         func names(_ servers: [Server]) -> [View.Member] {
@@ -70,7 +70,7 @@ final class Replicas {
         for server in members + joining {
             let (isMember, isFirst) = (members.contains { $0 === server }, members[0] === server)
             for shard in 1...server.node.shardCount {
-                var publication = Publication(
+                var publication = ReplicaState(
                     redirect: View(shard: shard, number: view, members: names(members), joining: names(joining))
                 )
                 publication.role = ReplicaRole(isMember: isMember, isPrimary: isFirst && isReady)

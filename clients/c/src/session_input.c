@@ -94,7 +94,7 @@ static shardkv_reason known_reason(unsigned number) {
     case SHARDKV_REASON_OVERLOADED:
     case SHARDKV_REASON_STALE_PAGE:
     case SHARDKV_REASON_REFUSED:
-    case SHARDKV_REASON_STRANGER:
+    case SHARDKV_REASON_WRONG_PEER:
     case SHARDKV_REASON_WRONG_CLOCK:
     case SHARDKV_REASON_ID_REUSED: return (shardkv_reason)number;
     default: return SHARDKV_REASON_NONE;

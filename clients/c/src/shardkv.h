@@ -73,7 +73,7 @@ typedef enum {
     /* No process listens at the node's address. Made by clients. */
     SHARDKV_REASON_REFUSED = 13,
     /* The address leads to another node, or to another cluster. Made by clients. */
-    SHARDKV_REASON_STRANGER = 14,
+    SHARDKV_REASON_WRONG_PEER = 14,
     /* This machine's clock is ahead of the cluster's. */
     SHARDKV_REASON_WRONG_CLOCK = 15,
     /* Another request had the same id. */

@@ -68,4 +68,4 @@ def test_who_is_a_stranger() -> None:
     for hello in (kv_pb2.Hello(node="b", cluster="ours"), kv_pb2.Hello(node="a", cluster="theirs"), kv_pb2.Hello()):
         with pytest.raises(ReplicaError) as caught:
             identity.check("a", hello)
-        assert caught.value.reason is Reason.STRANGER
+        assert caught.value.reason is Reason.WRONG_PEER

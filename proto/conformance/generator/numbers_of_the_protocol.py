@@ -13,7 +13,7 @@ REASONS = [
     ("tooOld", 3, "FAILED_PRECONDITION"), ("indeterminate", 5, "UNKNOWN"), ("notHosted", 6, "NOT_FOUND"),
     ("memoryFull", 8, "RESOURCE_EXHAUSTED"), ("draining", 9, "UNAVAILABLE"), ("tooLarge", 10, "RESOURCE_EXHAUSTED"),
     ("overloaded", 11, "RESOURCE_EXHAUSTED"), ("stalePage", 12, "FAILED_PRECONDITION"), ("refused", 13, "UNAVAILABLE"),
-    ("stranger", 14, "UNAVAILABLE"), ("wrongClock", 15, "FAILED_PRECONDITION"), ("idReused", 16, "INVALID_ARGUMENT"),
+    ("wrongPeer", 14, "UNAVAILABLE"), ("wrongClock", 15, "FAILED_PRECONDITION"), ("idReused", 16, "INVALID_ARGUMENT"),
 ]  # fmt: skip
 
 

@@ -157,13 +157,13 @@ struct DialerTests {
         for set in sets { _ = try set.wait() }
         guard isSecure else { return }
         caller.dialer.update(["n2": Dialer.Address(host: target.address.host, port: Int(target.address.port))])
-        #expect(caller.start(Self.delete, to: "n2").error?.reason == .stranger)
+        #expect(caller.start(Self.delete, to: "n2").error?.reason == .wrongPeer)
         #expect(caller.dialer.wrongPeers["n2"]?.hasSuffix("its certificate is not for n2") == true)
     }
 
     @Test func noRequestGoesToANodeThatFailsItsProof() throws {
         let target = try TestServer()
-        let fault = RPCError(.unavailable, "wrong proof", reason: .stranger)
+        let fault = RPCError(.unavailable, "wrong proof", reason: .wrongPeer)
         let caller = try Caller(to: target.address) {
             $0.welcome = { _, _ in
                 (IntroduceRequest(cluster: "c", node: "n2", process: 1, challenge: [], proof: []), { _ in fault })

@@ -282,7 +282,7 @@ class Connection:
         self.close(error)
 
     def _no_tls(self, why: str) -> ReplicaError:
-        return ReplicaError(StatusCode.UNAVAILABLE, f"no TLS with {self.address}: {why}", Reason.STRANGER)
+        return ReplicaError(StatusCode.UNAVAILABLE, f"no TLS with {self.address}: {why}", Reason.WRONG_PEER)
 
     def _no_hello(self, why: str, reason: Reason = Reason.NONE) -> ReplicaError:
         return ReplicaError(StatusCode.UNAVAILABLE, f"no HELLO from {self.address}: {why}", reason)

@@ -95,7 +95,7 @@ class NodeConnections:
             return
         del self._current[node]
         if not connection.is_greeted and not self.is_closed:
-            self._cluster.dial_failed(node, connection.address, connection.end.reason is Reason.STRANGER)
+            self._cluster.dial_failed(node, connection.address, connection.end.reason is Reason.WRONG_PEER)
             self._loop.call_soon(self._dial_failed)
         # If nobody waits, the failure proves nothing: a blocking client does not run between its calls.
         if connection.is_awaited:

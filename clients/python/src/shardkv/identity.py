@@ -16,7 +16,7 @@ class ClusterIdentity:
         """Names that stand for addresses, behind which any node may be."""
 
     def check(self, name: str, hello: kv_pb2.Hello) -> None:
-        """Raises ReplicaError: UNAVAILABLE with the reason STRANGER."""
+        """Raises ReplicaError: UNAVAILABLE with the reason WRONG_PEER."""
         if hello.node != name and name not in self.addresses:
             raise _stranger(f"node {hello.node} answers at the address of {name}: correct the shard map")
         if hello.cluster and self._cluster and hello.cluster != self._cluster:
@@ -28,4 +28,4 @@ class ClusterIdentity:
 
 
 def _stranger(message: str) -> ReplicaError:
-    return ReplicaError(StatusCode.UNAVAILABLE, message, Reason.STRANGER)
+    return ReplicaError(StatusCode.UNAVAILABLE, message, Reason.WRONG_PEER)

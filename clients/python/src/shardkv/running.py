@@ -204,7 +204,7 @@ class RunningCall(ABC, Generic[Response]):
         )
         # Behind a forwarder, strangers at the nodes' own addresses are normal. Only those at the seeds count then.
         seeds = self._cluster.fallback.seeds
-        strangers = [node for (node, _), error in failures.items() if error.reason is Reason.STRANGER]
+        strangers = [node for (node, _), error in failures.items() if error.reason is Reason.WRONG_PEER]
         is_replaced = any(node in seeds or not seeds for node in strangers)
         failure.is_wrong_cluster = is_replaced and all(error.is_silence for error in failures.values())
         return failure

@@ -46,7 +46,7 @@ class Reason(enum.IntEnum):
     OVERLOADED = 11
     STALE_PAGE = 12
     REFUSED = 13
-    STRANGER = 14
+    WRONG_PEER = 14
     WRONG_CLOCK = 15
     ID_REUSED = 16
 

@@ -18,7 +18,7 @@ package struct ReplicaRole: Hashable, Sendable {
 }
 
 /// What the rest of the node knows of a shard.
-package struct Publication: Sendable, Hashable {
+package struct ReplicaState: Sendable, Hashable {
     package var role = ReplicaRole()
     /// The view's number; 0 = the node has no replica.
     package var view: UInt64 = 0
