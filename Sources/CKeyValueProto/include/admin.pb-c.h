@@ -54,7 +54,7 @@ typedef enum _Kv__ShardState {
    */
   KV__SHARD_STATE__SHARD_STATE_UNSPECIFIED = 0,
   /*
-   * Copies the shard: written, not read yet.
+   * The replica is copying the shard. It receives writes, but serves no reads yet.
    */
   KV__SHARD_STATE__SHARD_STATE_JOINING = 1,
   /*
@@ -66,13 +66,13 @@ typedef enum _Kv__ShardState {
    */
   KV__SHARD_STATE__SHARD_STATE_LEAVING = 3,
   /*
-   * The map wants it here, and it can't join yet.
+   * The shard map assigns the shard to this node, but the node cannot join yet.
    */
   KV__SHARD_STATE__SHARD_STATE_WAITING = 4
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_STATE)
 } Kv__ShardState;
 /*
- * What places the shards.
+ * Whether the planner or a map file assigns shards to nodes.
  */
 typedef enum _Kv__PlacementMode {
   /*
@@ -81,7 +81,7 @@ typedef enum _Kv__PlacementMode {
   KV__PLACEMENT_MODE__PLACEMENT_MODE_UNSPECIFIED = 0,
   KV__PLACEMENT_MODE__PLACEMENT_MODE_PLANNED = 1,
   /*
-   * It goes with no other change.
+   * Follow a map file. This change cannot be combined with any other.
    */
   KV__PLACEMENT_MODE__PLACEMENT_MODE_FILE = 2
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__PLACEMENT_MODE)
@@ -116,7 +116,7 @@ struct  Kv__GetStatusRequest
    */
   protobuf_c_boolean with_load;
   /*
-   * The node whose status is wanted; the recipient asks it. Empty = the recipient.
+   * The node whose status is wanted; the recipient forwards the request to it. The default is the recipient itself.
    */
   char *node;
 };
@@ -135,13 +135,13 @@ struct  Kv__GetStatusResponse
   uint64_t uptime_ms;
   uint64_t memory_bytes;
   /*
-   * 0 = unlimited.
+   * The memory that records may use, or 0 if there is no limit.
    */
   uint64_t memory_limit_bytes;
   size_t n_shards;
   Kv__ShardStatus **shards;
   /*
-   * Why the newest shard map was refused; empty = it is in force.
+   * Why the newest shard map was rejected. It is empty if that map is in force.
    */
   char *map_error;
   /*
@@ -174,12 +174,13 @@ struct  Kv__GetStatusResponse
    */
   Kv__Settings *settings;
   /*
-   * All that counts against --max-memory. memory_bytes is the sum of the records and the tombstones.
+   * A breakdown of the memory that counts against --max-memory. memory_bytes is the sum of the records and the
+   * tombstones.
    */
   size_t n_memory_parts;
   Kv__MemoryPart **memory_parts;
   /*
-   * --max-memory; 0 = unlimited. memory_limit_bytes is the share that records may take.
+   * The value of --max-memory, or 0 if there is no limit. memory_limit_bytes is the share that records may take.
    */
   uint64_t memory_budget_bytes;
   /*
@@ -191,7 +192,8 @@ struct  Kv__GetStatusResponse
    */
   protobuf_c_boolean has_disk;
   /*
-   * The voting members of etcd at this node's last probe. Empty = the registry is a directory, or they are unknown.
+   * The voting members of etcd at this node's last probe. The list is empty if the registry is a directory, or they are
+   * unknown.
    */
   size_t n_etcd_members;
   Kv__EtcdMember **etcd_members;
@@ -209,7 +211,7 @@ struct  Kv__EtcdMember
    */
   char *id;
   /*
-   * The id, if the member has never started.
+   * The member's name, or its id if it has never started.
    */
   char *name;
   /*
@@ -217,7 +219,7 @@ struct  Kv__EtcdMember
    */
   char *address;
   /*
-   * Why the member does not count for etcd's quorum; empty = it is healthy.
+   * Why the member does not count for etcd's quorum. It is empty if the member is healthy.
    */
   char *failure;
   /*
@@ -265,27 +267,28 @@ struct  Kv__PeerStatus
   ProtobufCMessage base;
   char *node;
   /*
-   * It has answered the last heartbeat.
+   * The peer has answered the last heartbeat.
    */
   protobuf_c_boolean reached;
   /*
-   * Its own heartbeats arrive.
+   * The peer's own heartbeats arrive at this node.
    */
   protobuf_c_boolean heard;
   /*
-   * It has answered no heartbeat for two leases, or has ended.
+   * The peer has answered no heartbeat for two lease periods, or has exited.
    */
   protobuf_c_boolean lost;
   /*
-   * In the last seconds it has fallen silent several times, or many of its answers were slow.
+   * In the last seconds the peer has fallen silent several times, or many of its answers were slow.
    */
   protobuf_c_boolean unstable;
   /*
-   * The registry knows that its process has ended, or its machine refuses connections to its port.
+   * The registry knows that the peer's process has exited, or the peer's host refuses connections to its port.
    */
   protobuf_c_boolean ended;
   /*
-   * The link to it has been down for a lease: heartbeats or Stores get no answer. Shards keep only one of its ends.
+   * The link to the peer has been down for a lease period: heartbeats or replication requests get no answer. Each shard
+   * keeps only one of the link's two nodes.
    */
   protobuf_c_boolean down;
 };
@@ -307,7 +310,7 @@ struct  Kv__LoadSample
   uint32_t duration_ms;
   uint64_t requests;
   /*
-   * The times of a sample of the requests; 0 = none was timed.
+   * The latencies of a sample of the requests, or 0 if no request was timed.
    */
   uint32_t median_microseconds;
   uint32_t p99_microseconds;
@@ -319,7 +322,7 @@ struct  Kv__LoadSample
 
 
 /*
- * What clients and other nodes hold of a server.
+ * One category of a server's memory use.
  */
 struct  Kv__MemoryPart
 {
@@ -345,12 +348,14 @@ struct  Kv__ConnectionUsage
    */
   uint32_t reserved;
   /*
-   * Of incomplete requests and unread answers; beyond the limit the connection that holds most ends.
+   * The memory held by incomplete requests and unread responses. Above the limit, the server closes the connection that
+   * holds the most.
    */
   uint64_t bytes;
   uint64_t limit_bytes;
   /*
-   * Since the server's start: connections that ended for the memory that they held, and clients that found no room.
+   * Counts since the server started: connections closed for holding too much memory, and clients refused for lack of
+   * room.
    */
   uint64_t ended_for_memory;
   uint64_t turned_away;
@@ -378,12 +383,12 @@ struct  Kv__ShardStatus
   uint64_t copied_bytes;
   char *source;
   /*
-   * WAITING: the nodes that it waits for.
+   * In the state WAITING: the nodes that the shard is waiting for.
    */
   size_t n_awaited;
   char **awaited;
   /*
-   * The number of the newest view that the node knows; 0 = none.
+   * The number of the newest view that the node knows, or 0 if it knows none.
    */
   uint64_t epoch;
   /*
@@ -392,7 +397,7 @@ struct  Kv__ShardStatus
   size_t n_members;
   Kv__Member **members;
   /*
-   * How long it has been copying; 0 = it is not.
+   * How long the replica has been copying the shard, or 0 if it is not copying.
    */
   uint64_t copy_elapsed_ms;
   /*
@@ -412,7 +417,7 @@ struct  Kv__ShardStatus
 
 
 /*
- * Who causes one node's load. It needs the permission administer, because keys can be secrets.
+ * Asks which keys and clients cause a node's load. It needs the permission administer, because keys can be secrets.
  */
 struct  Kv__GetTopRequest
 {
@@ -432,12 +437,12 @@ struct  Kv__GetTopResponse__Key
   ProtobufCMessage base;
   ProtobufCBinaryData key;
   /*
-   * Tells keys apart that were cut off.
+   * A hash of the whole key, which distinguishes keys that were truncated.
    */
   uint64_t hash;
   double requests_per_second;
   /*
-   * The part of them that writes.
+   * The share of requests_per_second that are writes.
    */
   double writes_per_second;
 };
@@ -466,7 +471,7 @@ struct  Kv__GetTopResponse__Prefix
   ProtobufCMessage base;
   ProtobufCBinaryData prefix;
   /*
-   * Of all records with the prefix, so a longer prefix counts in a shorter one too.
+   * The size of all records with this prefix, including those also listed under a longer prefix.
    */
   uint64_t bytes;
 };
@@ -480,13 +485,13 @@ struct  Kv__GetTopResponse__SlowRequest
   ProtobufCMessage base;
   char *method;
   /*
-   * Empty = it names no single key.
+   * Empty if the request does not name exactly one key.
    */
   ProtobufCBinaryData key;
   char *token;
   char *address;
   /*
-   * How long ago it ended, and how long it took.
+   * How long ago the request finished, and how long it took.
    */
   uint64_t age_ms;
   uint64_t duration_ms;
@@ -508,7 +513,7 @@ struct  Kv__GetTopResponse
 {
   ProtobufCMessage base;
   /*
-   * The requests that clients have sent to this node in the last ten seconds, and the largest parts of them.
+   * The rate of client requests to this node in the last ten seconds, followed by the busiest keys and clients.
    */
   double requests_per_second;
   size_t n_keys;
@@ -530,13 +535,13 @@ struct  Kv__GetTopResponse
 
 
 /*
- * What all nodes of a cluster share.
+ * The settings that all nodes of a cluster share.
  */
 struct  Kv__Settings
 {
   ProtobufCMessage base;
   /*
-   * The level of writes that name none. Never UNSPECIFIED.
+   * The default durability level of writes. It is never UNSPECIFIED.
    */
   Kv__Durability durability;
   /*
@@ -556,7 +561,8 @@ struct  Kv__Settings
 
 /*
  * Changes the cluster's settings; a field that is 0 keeps its setting. Any node answers, once the registry has the
- * change. The other nodes follow within moments. FAILED_PRECONDITION = a node of the cluster cannot meet the settings.
+ * change. The other nodes follow within moments. The call fails with FAILED_PRECONDITION if a node of the cluster
+ * cannot meet the settings.
  */
 struct  Kv__ChangeSettingsRequest
 {
@@ -571,13 +577,13 @@ struct  Kv__ChangeSettingsRequest
 
 
 /*
- * What the planner aims at.
+ * The goals of the planner, which assigns shards to nodes.
  */
 struct  Kv__Policy
 {
   ProtobufCMessage base;
   /*
-   * False = the cluster follows a map file, and the fields up to `removed` are empty.
+   * If false, the cluster follows a map file, and the fields up to `removed` are empty.
    */
   protobuf_c_boolean planned;
   uint32_t shards;
@@ -644,7 +650,7 @@ typedef enum {
 
 /*
  * A field that is not set keeps its value. Any node answers, once the registry has the change, and a retry does no
- * harm. FAILED_PRECONDITION = too few nodes would stay, or the cluster follows a map file.
+ * harm. The call fails with FAILED_PRECONDITION if too few nodes would stay, or the cluster follows a map file.
  */
 struct  Kv__ChangePolicyRequest
 {
@@ -667,7 +673,7 @@ struct  Kv__ChangePolicyRequest
   Kv__ChangePolicyRequest__NewMinMembersCase new_min_members_case;
   union {
     /*
-     * 0 = the default.
+     * 0 restores the default.
      */
     uint32_t min_members;
   };
@@ -681,7 +687,7 @@ struct  Kv__ChangePolicyRequest
   Kv__ChangePolicyRequest__NewPauseCase new_pause_case;
   union {
     /*
-     * No replica moves for so long; 0 ends a pause.
+     * Suspends all replica moves for this time. 0 ends a pause.
      */
     uint64_t pause_ms;
   };
@@ -703,7 +709,7 @@ struct  Kv__GetPlanRequest
   size_t n_without;
   char **without;
   /*
-   * The node that is to answer; the recipient asks it. Empty = the node that runs the planner.
+   * The node that should answer; the recipient forwards the request. The default is the node that runs the planner.
    */
   char *node;
 };
@@ -716,7 +722,7 @@ struct  Kv__GetPlanResponse
 {
   ProtobufCMessage base;
   /*
-   * False = the cluster follows a map file, and this is the plan for the mode PLANNED.
+   * If false, the cluster follows a map file, and this is the plan for the mode PLANNED.
    */
   protobuf_c_boolean planned;
   /*
@@ -725,7 +731,7 @@ struct  Kv__GetPlanResponse
   size_t n_nodes;
   char **nodes;
   /*
-   * The first shard map waits for so many nodes; 0 = it exists.
+   * The number of nodes needed to bootstrap the first shard map, or 0 once that map exists.
    */
   uint32_t awaited_nodes;
   /*
@@ -766,11 +772,11 @@ struct  Kv__ReplicaMove
   ProtobufCMessage base;
   int32_t shard;
   /*
-   * Empty = the shard gains a replica.
+   * Empty if the shard gains a replica.
    */
   char *source;
   /*
-   * Empty = the shard loses a replica.
+   * Empty if the shard loses a replica.
    */
   char *target;
 };
@@ -786,11 +792,11 @@ struct  Kv__RemovalReport
 {
   ProtobufCMessage base;
   /*
-   * The policy has all of them as removed.
+   * The policy lists all of these nodes as removed.
    */
   protobuf_c_boolean in_force;
   /*
-   * Why ChangePolicy would refuse to remove them; empty = it would not.
+   * Why ChangePolicy would refuse to remove the nodes. It is empty if the removal is allowed.
    */
   char *refusal;
   uint32_t replicas_left;
@@ -811,7 +817,7 @@ struct  Kv__RemovalReport
 
 
 /*
- * An operator's word that a node will not come back with what it had of a shard, or that a reported loss is known.
+ * Lets an operator declare that a node's copy of a shard is lost for good, or acknowledge a reported data loss.
  */
 struct  Kv__RecoverRequest
 {
@@ -822,7 +828,7 @@ struct  Kv__RecoverRequest
    */
   char *without;
   /*
-   * False = only tell what would happen.
+   * If false, the request is a dry run that only reports what would happen.
    */
   protobuf_c_boolean confirmed;
   /*
@@ -830,11 +836,11 @@ struct  Kv__RecoverRequest
    */
   uint64_t acknowledged_view;
   /*
-   * The disks without which the shard's members have started are lost.
+   * Declares the missing disks lost, where members of the shard have restarted without their disks.
    */
   protobuf_c_boolean without_disks;
   /*
-   * The node that is to decide; the recipient asks it. Empty = the recipient.
+   * The node that should decide; the recipient forwards the request to it. The default is the recipient itself.
    */
   char *node;
 };
@@ -847,11 +853,11 @@ struct  Kv__RecoverResponse
 {
   ProtobufCMessage base;
   /*
-   * What happens, or would, in words.
+   * A description of the effect, for people to read.
    */
   char *message;
   /*
-   * It changes something.
+   * The request changes something, or would if it were confirmed.
    */
   protobuf_c_boolean applies;
   Kv__RecoveryOutcome outcome;

@@ -67,7 +67,7 @@ typedef enum _Kv__ShardCopy__Part {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_COPY__PART)
 } Kv__ShardCopy__Part;
 /*
- * The least that a write needs of the disks. A server may give it more.
+ * The minimum durability of a write. A server may provide a stronger level.
  */
 typedef enum _Kv__Durability {
   /*
@@ -79,11 +79,11 @@ typedef enum _Kv__Durability {
    */
   KV__DURABILITY__DURABILITY_DURABLE = 1,
   /*
-   * All replicas must have a log. Wait for no disk.
+   * All replicas must have a write-ahead log, but the response does not wait for a flush.
    */
   KV__DURABILITY__DURABILITY_LOGGED = 2,
   /*
-   * Need no disk, and wait for none.
+   * The write needs no disk, and the response does not wait for one.
    */
   KV__DURABILITY__DURABILITY_MEMORY = 3
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__DURABILITY)
@@ -92,8 +92,8 @@ typedef enum _Kv__Durability {
 /* --- messages --- */
 
 /*
- * Any replica of the key's shard answers: the newest value that was acknowledged before the request was sent, or a
- * newer one.
+ * Reads a key from any replica of its shard. The result is the newest value that was acknowledged before the request
+ * was sent, or a newer one.
  */
 struct  Kv__GetRequest
 {
@@ -104,15 +104,16 @@ struct  Kv__GetRequest
    */
   protobuf_c_boolean with_metadata;
   /*
-   * Return no value, only what with_metadata adds.
+   * Return only the time to live and the version, without the value.
    */
   protobuf_c_boolean metadata_only;
   /*
-   * The node's own record will do, whether or not it may be out of date.
+   * Allow the node to answer from its own copy, even if that copy may be stale.
    */
   protobuf_c_boolean stale_allowed;
   /*
-   * 0 = a replica that cannot answer passes the request to the primary. Otherwise it answers with the view.
+   * The number of the shard's view (its replica list) that the client knows. If it is 0, a replica that cannot answer
+   * forwards the read to the primary. Otherwise that replica returns an error with the current view.
    */
   uint64_t view;
 };
@@ -127,8 +128,8 @@ struct  Kv__GetResponse
   ProtobufCBinaryData value;
   protobuf_c_boolean was_found;
   /*
-   * The fields below are filled when the key has a value and the request asks for metadata.
-   * 0 = never expires; otherwise rounded up, at least 1.
+   * This field and the next are set if the key has a value and the request asks for metadata. The time is rounded up; 0
+   * means that the key never expires.
    */
   int64_t ttl_ms_remaining;
   /*
@@ -166,8 +167,8 @@ struct  Kv__CallId
    */
   uint64_t began_ms;
   /*
-   * Optional: a random number that the caller's calls share, whatever their shards, if each begins only after the one
-   * before has ended. The servers then free the values in the results of the earlier calls.
+   * An optional random number shared by a sequence of calls, to any shards, in which each call begins only after the
+   * previous one has ended. It lets servers free the values in the results of the earlier calls.
    */
   uint64_t lane;
 };
@@ -186,8 +187,7 @@ typedef enum {
 } Kv__Condition__TestCase;
 
 /*
- * What must hold of a key. A condition that says nothing is INVALID_ARGUMENT: one with no test, with false, or with the
- * version 0.
+ * A precondition on a key. A condition with no test, with false, or with version 0 fails with INVALID_ARGUMENT.
  */
 struct  Kv__Condition
 {
@@ -218,7 +218,7 @@ struct  Kv__Condition
 
 
 /*
- * Answered when all replicas of the shard have the write.
+ * Stores a value. The response is sent once all replicas of the shard have the write.
  */
 struct  Kv__SetRequest
 {
@@ -226,12 +226,13 @@ struct  Kv__SetRequest
   ProtobufCBinaryData key;
   ProtobufCBinaryData value;
   /*
-   * Counts from the moment at which the primary executes the write. 0 = never expires. Negative = INVALID_ARGUMENT.
+   * The time to live, from the moment at which the primary executes the write. With 0 the key never expires. A negative
+   * time fails with INVALID_ARGUMENT.
    */
   int64_t ttl_ms;
   /*
-   * 0 = any replica takes the request to the primary. Otherwise a node that is not the primary answers with the view.
-   * A client sends the number of the view that it knows, or 1 if it knows none.
+   * The number of the shard's view (its replica list) that the client knows, or 1 if it knows none. A node that is not
+   * the primary then returns an error with the current view. With 0, any replica forwards the request to the primary.
    */
   uint64_t view;
   /*
@@ -240,7 +241,7 @@ struct  Kv__SetRequest
   Kv__CallId *call;
   Kv__Durability durability;
   /*
-   * Missing = the write always happens.
+   * Without a condition, the write always happens.
    */
   Kv__Condition *condition;
   /*
@@ -259,8 +260,8 @@ struct  Kv__SetRequest
    * Makes the write safe to retry: draw a new id for each write, and send the same id with every attempt. It is a
    * UUIDv7, or any 32 hexadecimal digits whose first 12 are the time in milliseconds since 1970 and whose others are
    * random. A retry gets the first result, for about a minute. After that, or after a restart of all replicas, it is
-   * UNKNOWN and does not run. A different request with a remembered id is INVALID_ARGUMENT.
-   * Empty = each request is a new write, so never retry it.
+   * UNKNOWN and does not run. A different request with a remembered id is INVALID_ARGUMENT. Without an id, each request
+   * is a new write, so never retry it.
    */
   char *request_id;
 };
@@ -286,7 +287,7 @@ struct  Kv__SetResponse
 
 
 /*
- * The result of a write. A repeated call gets the same result, so all replicas keep it for a while. The values in one
+ * The result of a write. A retried call gets the same result, so all replicas keep it for a while. The values in one
  * result may have 1 MiB in all; a write that would return more is RESOURCE_EXHAUSTED, and does not happen.
  */
 struct  Kv__WriteResponse
@@ -315,8 +316,8 @@ struct  Kv__WriteResponse
    */
   int64_t counter;
   /*
-   * Increment, a transaction's Get, and a Lock that has another owner: the key's time to live after the call.
-   * 0 = never expires; otherwise rounded up, at least 1.
+   * For Increment, a transaction's Get, and a Lock that has another owner: the key's time to live after the call,
+   * rounded up. 0 means that the key never expires.
    */
   int64_t ttl_ms_remaining;
   /*
@@ -346,7 +347,8 @@ struct  Kv__ReplicateSetResponse
    */
   protobuf_c_boolean taken;
   /*
-   * Declined because the Set names no level and the cluster's is DURABLE. Further such Sets will be declined too.
+   * The Set was declined because it names no durability level and the cluster's default is DURABLE. Further such Sets
+   * will be declined too.
    */
   protobuf_c_boolean durable;
 };
@@ -409,7 +411,7 @@ struct  Kv__IncrementRequest
    */
   int64_t amount;
   /*
-   * For a new counter; one that exists keeps its time to live. 0 = never expires.
+   * The time to live of a new counter, or 0 for no expiry. An existing counter keeps its time to live.
    */
   int64_t ttl_ms;
   /*
@@ -447,11 +449,12 @@ struct  Kv__TouchRequest
   ProtobufCMessage base;
   ProtobufCBinaryData key;
   /*
-   * Also return the value: a Get that touches.
+   * Also return the key's value.
    */
   protobuf_c_boolean with_value;
   /*
-   * Above 0, unless `persist` is set. So a forgotten field cannot make a lock or a session permanent.
+   * The new time to live. It must be above 0 unless `persist` is set, so that a forgotten field cannot make a lock or a
+   * session permanent.
    */
   int64_t ttl_ms;
   /*
@@ -524,12 +527,12 @@ struct  Kv__TransactRequest
   size_t n_checks;
   Kv__TransactRequest__Check **checks;
   /*
-   * They run if all checks hold.
+   * The operations to run if all checks hold.
    */
   size_t n_then;
   Kv__TransactRequest__Operation **then;
   /*
-   * They run if a check fails.
+   * The operations to run if a check fails.
    */
   size_t n_otherwise;
   Kv__TransactRequest__Operation **otherwise;
@@ -556,11 +559,11 @@ struct  Kv__LockRequest
   ProtobufCMessage base;
   ProtobufCBinaryData key;
   /*
-   * Not empty, and different for each caller that wants the lock.
+   * Identifies the caller. It must not be empty, and must differ between callers that compete for the lock.
    */
   ProtobufCBinaryData owner;
   /*
-   * Above 0. Counts from the moment at which the caller gets the lock, which may be long after it asked.
+   * The lock's time to live, above 0. It starts when the caller gets the lock, which may be long after it asked.
    */
   int64_t ttl_ms;
   /*
@@ -575,7 +578,8 @@ struct  Kv__LockRequest
    */
   uint32_t wait_ms;
   /*
-   * The least ticket gets the lock first. 0 = the primary gives one: its clock in microseconds since 1970.
+   * The caller's place in the queue; the lowest ticket gets the lock first. With 0, the primary assigns its current
+   * time in microseconds since 1970.
    */
   uint64_t ticket;
   /*
@@ -593,7 +597,7 @@ struct  Kv__RunRequest__WatchedKey
   ProtobufCMessage base;
   ProtobufCBinaryData key;
   /*
-   * As the command WATCH returned it in an earlier Run; 0 = the key had no value.
+   * The version that WATCH returned in an earlier Run, or 0 if the key had no value.
    */
   uint64_t version;
 };
@@ -631,7 +635,7 @@ struct  Kv__RunRequest
 {
   ProtobufCMessage base;
   /*
-   * 0 to 15.
+   * The number of the Redis database, from 0 to 15.
    */
   uint32_t database;
   /*
@@ -666,8 +670,8 @@ struct  Kv__RunRequest
   size_t n_watched;
   Kv__RunRequest__WatchedKey **watched;
   /*
-   * A command must satisfy all of them. The node that knows the caller adds that caller's ACL, because only the primary
-   * learns which keys a script uses.
+   * A command must satisfy all of these ACLs. The node that knows the caller adds that caller's ACL, because only the
+   * primary learns which keys a script uses.
    */
   size_t n_acls;
   Kv__RunRequest__Acl **acls;
@@ -685,11 +689,11 @@ struct  Kv__ScanRequest
 {
   ProtobufCMessage base;
   /*
-   * Empty = all keys.
+   * An empty prefix matches all keys.
    */
   ProtobufCBinaryData prefix;
   /*
-   * Empty = from the start; otherwise next_page_token of the page before, from any node.
+   * Empty for the first page; otherwise the previous page's next_page_token, from any node.
    */
   ProtobufCBinaryData page_token;
   /*
@@ -697,7 +701,8 @@ struct  Kv__ScanRequest
    */
   protobuf_c_boolean keys_only;
   /*
-   * A page ends once its keys and values reach this many bytes, or earlier: it may even be empty. 0 = 256 KiB.
+   * A page ends once its keys and values reach this many bytes, or earlier: it may even be empty. The default is 256
+   * KiB.
    */
   uint32_t max_page_bytes;
 };
@@ -712,7 +717,7 @@ struct  Kv__ScanResponse__Item
   ProtobufCBinaryData key;
   ProtobufCBinaryData value;
   /*
-   * 0 = never expires; otherwise rounded up, at least 1.
+   * The remaining time to live, rounded up, or 0 if the key never expires.
    */
   int64_t ttl_ms_remaining;
   uint64_t version;
@@ -729,7 +734,7 @@ struct  Kv__ScanResponse
   size_t n_items;
   Kv__ScanResponse__Item **items;
   /*
-   * Empty = this was the last page.
+   * The token for the next request. It is empty on the last page.
    */
   ProtobufCBinaryData next_page_token;
   /*
@@ -756,12 +761,12 @@ struct  Kv__WatchRequest
    */
   protobuf_c_boolean is_prefix;
   /*
-   * Empty = begin; otherwise the cursor of the answer before, from any node. An answer to an empty cursor never waits.
+   * The previous response's cursor, from any node. Leave it empty to start a watch; such a request never waits.
    */
   ProtobufCBinaryData cursor;
   /*
    * With an empty cursor: report the changes with a greater version. Versions count in each shard, so all keys that are
-   * watched must be of one shard. 0 = from now.
+   * watched must be of one shard. With 0, the watch starts now.
    */
   uint64_t after;
   /*
@@ -784,7 +789,7 @@ struct  Kv__WatchResponse__Change
   ProtobufCBinaryData key;
   ProtobufCBinaryData value;
   /*
-   * 0 = never expires; otherwise rounded up, at least 1.
+   * The remaining time to live, rounded up, or 0 if the key never expires.
    */
   int64_t ttl_ms_remaining;
   uint64_t version;
@@ -825,16 +830,17 @@ struct  Kv__GetShardContentsRequest
   ProtobufCMessage base;
   int32_t shard;
   /*
-   * Empty = from the start; otherwise next_page_token of the page before, from the same server.
+   * Empty for the first page; otherwise the previous page's next_page_token, from the same server.
    */
   ProtobufCBinaryData page_token;
   /*
    * A page ends once its keys and values reach this many bytes, or earlier: it may even be empty, with a token for the
-   * next one. 0 = everything in one response; RESOURCE_EXHAUSTED if that is larger than a frame.
+   * next one. With 0, one response holds the whole shard, or fails with RESOURCE_EXHAUSTED if it is larger than a
+   * frame.
    */
   uint32_t max_page_bytes;
   /*
-   * Only servers of the cluster may send it.
+   * Options for copying a shard to another replica. Only servers of the cluster may set this field.
    */
   Kv__ShardCopy *copy;
   /*
@@ -849,7 +855,7 @@ struct  Kv__GetShardContentsRequest
 
 
 /*
- * What a server that copies a shard asks for.
+ * Selects the part of a shard that another server wants to copy.
  */
 struct  Kv__ShardCopy
 {
@@ -864,7 +870,7 @@ struct  Kv__ShardCopy
    */
   uint64_t since;
   /*
-   * Only the records of these buckets of the digests, a bit for each; empty = of all.
+   * A bitmap that selects the digest buckets whose records are wanted. An empty bitmap selects all buckets.
    */
   ProtobufCBinaryData buckets;
 };
@@ -879,7 +885,7 @@ struct  Kv__GetShardContentsResponse__GetShardValue
   ProtobufCBinaryData key;
   ProtobufCBinaryData value;
   /*
-   * 0 = never expires; otherwise rounded up, at least 1.
+   * The remaining time to live, rounded up, or 0 if the key never expires.
    */
   int64_t ttl_ms_remaining;
   uint64_t version;
@@ -899,7 +905,7 @@ struct  Kv__GetShardContentsResponse
   size_t n_values;
   Kv__GetShardContentsResponse__GetShardValue **values;
   /*
-   * Empty = this was the last page.
+   * The token for the next request. It is empty on the last page.
    */
   ProtobufCBinaryData next_page_token;
   /*
@@ -908,12 +914,12 @@ struct  Kv__GetShardContentsResponse
    */
   uint64_t horizon;
   /*
-   * A word for each bucket; replicas that have the same values there have the same word.
+   * A hash for each bucket of keys. Replicas with the same values in a bucket have the same hash.
    */
   size_t n_digests;
   uint64_t *digests;
   /*
-   * A part of the shard's call table.
+   * A part of the shard's call table, which holds the results of recent writes to deduplicate retries.
    */
   ProtobufCBinaryData calls;
   /*
@@ -947,19 +953,20 @@ struct  Kv__Hello
   char *server_version;
   uint64_t map_epoch;
   /*
-   * The cluster's identifier. A client that expects another one has the address of a stranger.
+   * The cluster's identifier. A client that expects a different one has reached the wrong cluster.
    */
   char *cluster;
   /*
-   * Tells the processes apart that the node has had.
+   * Identifies this server process. It changes when the node restarts.
    */
   uint64_t process;
   /*
-   * What another server proves its membership by; see Introduce.
+   * The challenge that another server signs to prove that it belongs to the cluster; see Introduce in peer.proto.
    */
   ProtobufCBinaryData challenge;
   /*
-   * For servers that start (R12): a hash of the registry's location, and the greatest revision seen there.
+   * A hash of the registry's location, and the greatest revision seen there. A starting server uses them to detect a
+   * registry that was restored from an old backup (R12).
    */
   uint64_t registry;
   uint64_t registry_revision;
@@ -1004,11 +1011,11 @@ struct  Kv__GetShardMapResponse
 {
   ProtobufCMessage base;
   /*
-   * The map in force at the server, as a shard map's file has it.
+   * The server's current shard map, in the format of a shard map file.
    */
   ProtobufCBinaryData json;
   /*
-   * Its number, which the JSON need not name.
+   * The map's epoch, which the JSON may omit.
    */
   uint64_t epoch;
   /*
@@ -1039,7 +1046,7 @@ struct  Kv__AuthenticateRequest
 {
   ProtobufCMessage base;
   /*
-   * As `shardkv token` printed it.
+   * The token, as printed by `shardkv token`.
    */
   char *token;
 };
@@ -1061,23 +1068,23 @@ struct  Kv__AuthenticateResponse
 
 
 /*
- * Who holds a shard. The view with the greater number is right.
+ * The current replicas of a shard. Of two views, the one with the greater epoch is newer.
  */
 struct  Kv__View
 {
   ProtobufCMessage base;
   int32_t shard;
   /*
-   * 0 = the server knows no view, only what the map wants.
+   * The view's number. It is 0 if the server knows no view, and lists the nodes from the shard map instead.
    */
   uint64_t epoch;
   /*
-   * Written and read. The first one is the primary, to which writes go.
+   * The in-sync replicas, which serve reads. The first one is the primary, to which writes go.
    */
   size_t n_members;
   Kv__Member **members;
   /*
-   * Written, not read yet.
+   * The replicas that are still copying the shard. They receive writes, but serve no reads yet.
    */
   size_t n_joining;
   Kv__Member **joining;

@@ -84,7 +84,7 @@ struct  Kv__RegistryEntry
 
 
 /*
- * Asks for a grant: leave to answer reads for the time of a lease, counted from when this was sent.
+ * Asks for a grant: permission to serve reads for one lease period, counted from when this request was sent.
  */
 struct  Kv__HeartbeatRequest
 {
@@ -93,7 +93,7 @@ struct  Kv__HeartbeatRequest
   uint64_t process;
   uint64_t incarnation;
   /*
-   * The recipient's process and the last of its changes that the sender has taken in.
+   * The recipient's process, and the number of its last view change that the sender has received.
    */
   uint64_t known_process;
   uint64_t known_change;
@@ -125,15 +125,15 @@ struct  Kv__HeartbeatResponse
   uint64_t change;
   uint64_t wall_ms;
   /*
-   * The node has memory for more.
+   * The node has enough free memory to accept more records.
    */
   protobuf_c_boolean has_room;
   /*
-   * For how long its disk has not had all that its memory has.
+   * How long the node's disk has been lagging behind its memory.
    */
   uint64_t unflushed_ms;
   /*
-   * The process is about to end, and takes no shards over.
+   * The process is shutting down, and takes over no shards.
    */
   protobuf_c_boolean leaving;
   /*
@@ -144,29 +144,29 @@ struct  Kv__HeartbeatResponse
   size_t n_late;
   char **late;
   /*
-   * The nodes that answer it much more slowly than the others do.
+   * The nodes that answer this node much more slowly than the others do.
    */
   size_t n_slow;
   char **slow;
   ProtobufCBinaryData padding;
   /*
-   * How long its disk has lately taken to flush durable writes.
+   * How long the node's disk has recently taken to flush durable writes.
    */
   uint32_t flush_ms;
   /*
-   * Its disk takes no records.
+   * Writes to the node's disk are failing.
    */
   protobuf_c_boolean disk_fails;
   /*
-   * It copies a shard, and gets on with that.
+   * The node is copying a shard, and is making progress.
    */
   protobuf_c_boolean copying;
   /*
-   * How full its share of memory for records is; 0 if it has no limit.
+   * How full the node's memory for records is, or 0 if it has no limit.
    */
   uint32_t memory_percent;
   /*
-   * Its call tables are short of memory, so primaries should forget calls early.
+   * The node's call tables, which deduplicate retries, are short of memory, so primaries should forget calls early.
    */
   protobuf_c_boolean calls_crowded;
 };
@@ -247,7 +247,7 @@ struct  Kv__GatherResponse
 {
   ProtobufCMessage base;
   /*
-   * Empty = the recipient has no newer entry.
+   * The encoded entries. The field is empty if the recipient has no newer entry.
    */
   ProtobufCBinaryData entries;
   /*
@@ -297,7 +297,7 @@ struct  Kv__GetPositionsResponse__Position
   ProtobufCMessage base;
   int32_t shard;
   /*
-   * Of the copy's last entry; 0 = there is no copy, or it is damaged.
+   * The version of the copy's last entry, or 0 if there is no copy or the copy is damaged.
    */
   uint64_t version;
   /*
@@ -305,11 +305,11 @@ struct  Kv__GetPositionsResponse__Position
    */
   protobuf_c_boolean mixed;
   /*
-   * Of its newest record or entry.
+   * The version of the copy's newest record or entry.
    */
   uint64_t newest_version;
   /*
-   * It comes with replicated Sets that its entries lack.
+   * The copy includes Sets that came directly from replicating clients, and are not yet among its entries.
    */
   protobuf_c_boolean has_witnessed_sets;
 };
@@ -322,15 +322,15 @@ struct  Kv__GetPositionsResponse
 {
   ProtobufCMessage base;
   /*
-   * Of the process that answers.
+   * The incarnation of the responding process. It grows with each restart of the node.
    */
   uint64_t incarnation;
   /*
-   * The node has all that its processes had from this incarnation on.
+   * The node has lost no data since the start of this incarnation.
    */
   uint64_t intact_since;
   /*
-   * Shards for which it cannot answer yet are left out.
+   * Shards for which the node cannot answer yet are left out.
    */
   size_t n_positions;
   Kv__GetPositionsResponse__Position **positions;

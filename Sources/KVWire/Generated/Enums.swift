@@ -3,15 +3,15 @@
 
 public import CKeyValueProto
 
-/// The least that a write needs of the disks. A server may give it more.
+/// The minimum durability of a write. A server may provide a stronger level.
 public enum DurabilityLevel: UInt8, Sendable, CaseIterable {
     /// The level of the cluster's settings.
     case ofServer = 0
     /// Answer only when the record is on the disks of all replicas.
     case durable = 1
-    /// All replicas must have a log. Wait for no disk.
+    /// All replicas must have a write-ahead log, but the response does not wait for a flush.
     case logged = 2
-    /// Need no disk, and wait for none.
+    /// The write needs no disk, and the response does not wait for one.
     case memory = 3
 
     /// A value that this version does not know counts as the first one.
@@ -46,13 +46,13 @@ extension ShardCopy {
 public enum ShardState: UInt8, Sendable, CaseIterable {
     /// The node has no replica.
     case absent = 0
-    /// Copies the shard: written, not read yet.
+    /// The replica is copying the shard. It receives writes, but serves no reads yet.
     case joining = 1
     /// A member of the view: answers requests.
     case serving = 2
     /// A member that the map does not want any more: serves until the others have the shard.
     case leaving = 3
-    /// The map wants it here, and it can't join yet.
+    /// The shard map assigns the shard to this node, but the node cannot join yet.
     case waiting = 4
 
     /// A value that this version does not know counts as the first one.
@@ -67,12 +67,12 @@ public enum ShardState: UInt8, Sendable, CaseIterable {
     }
 }
 
-/// What places the shards.
+/// Whether the planner or a map file assigns shards to nodes.
 public enum PlacementMode: UInt8, Sendable, CaseIterable {
     /// The mode stays as it is.
     case sameMode = 0
     case planned = 1
-    /// It goes with no other change.
+    /// Follow a map file. This change cannot be combined with any other.
     case file = 2
 
     /// A value that this version does not know counts as the first one.

@@ -5,17 +5,18 @@ package import CKeyValueProto
 internal import CProtobufC
 package import KVCore
 
-/// Any replica of the key's shard answers: the newest value that was acknowledged before the request was sent, or a
-/// newer one.
+/// Reads a key from any replica of its shard. The result is the newest value that was acknowledged before the request
+/// was sent, or a newer one.
 package struct GetRequest: GeneratedMessage, Hashable {
     package var key: [UInt8]
     /// Also return the remaining time to live and the version.
     package var withMetadata: Bool
-    /// Return no value, only what with_metadata adds.
+    /// Return only the time to live and the version, without the value.
     package var metadataOnly: Bool
-    /// The node's own record will do, whether or not it may be out of date.
+    /// Allow the node to answer from its own copy, even if that copy may be stale.
     package var staleAllowed: Bool
-    /// 0 = a replica that cannot answer passes the request to the primary. Otherwise it answers with the view.
+    /// The number of the shard's view (its replica list) that the client knows. If it is 0, a replica that cannot answer
+    /// forwards the read to the primary. Otherwise that replica returns an error with the current view.
     package var view: UInt64
 
     package init(
@@ -70,8 +71,8 @@ package struct GetRequest: GeneratedMessage, Hashable {
 package struct GetResponse: GeneratedMessage, Hashable {
     package var value: [UInt8]
     package var wasFound: Bool
-    /// The fields below are filled when the key has a value and the request asks for metadata.
-    /// 0 = never expires; otherwise rounded up, at least 1.
+    /// This field and the next are set if the key has a value and the request asks for metadata. The time is rounded up; 0
+    /// means that the key never expires.
     package var ttlMillisecondsRemaining: Int64
     /// Grows with each write of the key, so it is a fencing token.
     package var version: Version
@@ -121,8 +122,7 @@ package struct GetResponse: GeneratedMessage, Hashable {
     }
 }
 
-/// What must hold of a key. A condition that says nothing is INVALID_ARGUMENT: one with no test, with false, or with the
-/// version 0.
+/// A precondition on a key. A condition with no test, with false, or with version 0 fails with INVALID_ARGUMENT.
 package struct WriteCondition: GeneratedMessage, Hashable {
     package enum Test: Sendable, Hashable {
         /// The key has no value.
@@ -191,19 +191,20 @@ package struct WriteCondition: GeneratedMessage, Hashable {
     }
 }
 
-/// Answered when all replicas of the shard have the write.
+/// Stores a value. The response is sent once all replicas of the shard have the write.
 package struct SetRequest: GeneratedMessage, Hashable {
     package var key: [UInt8]
     package var value: [UInt8]
-    /// Counts from the moment at which the primary executes the write. 0 = never expires. Negative = INVALID_ARGUMENT.
+    /// The time to live, from the moment at which the primary executes the write. With 0 the key never expires. A negative
+    /// time fails with INVALID_ARGUMENT.
     package var ttlMilliseconds: Int64
-    /// 0 = any replica takes the request to the primary. Otherwise a node that is not the primary answers with the view.
-    /// A client sends the number of the view that it knows, or 1 if it knows none.
+    /// The number of the shard's view (its replica list) that the client knows, or 1 if it knows none. A node that is not
+    /// the primary then returns an error with the current view. With 0, any replica forwards the request to the primary.
     package var view: UInt64
     /// For client libraries that route by shard. Applications set request_id instead.
     package var call: CallID
     package var durability: DurabilityLevel
-    /// Missing = the write always happens.
+    /// Without a condition, the write always happens.
     package var condition: WriteCondition?
     /// Return the version of the record.
     package var withVersion: Bool
@@ -214,8 +215,8 @@ package struct SetRequest: GeneratedMessage, Hashable {
     /// Makes the write safe to retry: draw a new id for each write, and send the same id with every attempt. It is a
     /// UUIDv7, or any 32 hexadecimal digits whose first 12 are the time in milliseconds since 1970 and whose others are
     /// random. A retry gets the first result, for about a minute. After that, or after a restart of all replicas, it is
-    /// UNKNOWN and does not run. A different request with a remembered id is INVALID_ARGUMENT.
-    /// Empty = each request is a new write, so never retry it.
+    /// UNKNOWN and does not run. A different request with a remembered id is INVALID_ARGUMENT. Without an id, each request
+    /// is a new write, so never retry it.
     package var requestID: String
 
     package init(
@@ -295,7 +296,7 @@ package struct SetRequest: GeneratedMessage, Hashable {
     }
 }
 
-/// The result of a write. A repeated call gets the same result, so all replicas keep it for a while. The values in one
+/// The result of a write. A retried call gets the same result, so all replicas keep it for a while. The values in one
 /// result may have 1 MiB in all; a write that would return more is RESOURCE_EXHAUSTED, and does not happen.
 package struct MutationResponse: GeneratedMessage, Hashable {
     /// Nothing was written: the condition failed, the counter's limit refused, or the lock has another owner. For a
@@ -310,8 +311,8 @@ package struct MutationResponse: GeneratedMessage, Hashable {
     package var value: [UInt8]
     /// Increment: the counter after the call.
     package var counter: Int64
-    /// Increment, a transaction's Get, and a Lock that has another owner: the key's time to live after the call.
-    /// 0 = never expires; otherwise rounded up, at least 1.
+    /// For Increment, a transaction's Get, and a Lock that has another owner: the key's time to live after the call,
+    /// rounded up. 0 means that the key never expires.
     package var ttlMillisecondsRemaining: Int64
     /// Transact: one for each operation that ran, in order.
     package var results: [MutationResponse]
@@ -387,7 +388,8 @@ package struct MutationResponse: GeneratedMessage, Hashable {
 package struct ReplicateSetResponse: GeneratedMessage, Hashable {
     /// The Set is done when all replicas of the view have taken it. Otherwise send it as a Set, with the same call id.
     package var isTaken: Bool
-    /// Declined because the Set names no level and the cluster's is DURABLE. Further such Sets will be declined too.
+    /// The Set was declined because it names no durability level and the cluster's default is DURABLE. Further such Sets
+    /// will be declined too.
     package var isDurable: Bool
 
     package init(
@@ -501,7 +503,7 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
     package var key: [UInt8]
     /// Negative subtracts. 0 is INVALID_ARGUMENT without zero_allowed, so a forgotten amount cannot disable a quota.
     package var amount: Int64
-    /// For a new counter; one that exists keeps its time to live. 0 = never expires.
+    /// The time to live of a new counter, or 0 for no expiry. An existing counter keeps its time to live.
     package var ttlMilliseconds: Int64
     /// The next three fields are those of SetRequest.
     package var view: UInt64
@@ -590,9 +592,10 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
 /// Gives a key a new time to live, and so a new version. A key without a value stays without one: was_found is false.
 package struct TouchRequest: GeneratedMessage, Hashable {
     package var key: [UInt8]
-    /// Also return the value: a Get that touches.
+    /// Also return the key's value.
     package var withValue: Bool
-    /// Above 0, unless `persist` is set. So a forgotten field cannot make a lock or a session permanent.
+    /// The new time to live. It must be above 0 unless `persist` is set, so that a forgotten field cannot make a lock or a
+    /// session permanent.
     package var ttlMilliseconds: Int64
     /// The next five fields are those of SetRequest.
     package var view: UInt64
@@ -675,9 +678,9 @@ package struct TouchRequest: GeneratedMessage, Hashable {
 /// give them the same {tag}. Each list has at most 128 items. If an operation is an error, nothing is written.
 package struct TransactRequest: GeneratedMessage, Hashable {
     package var checks: [TransactRequest.Check]
-    /// They run if all checks hold.
+    /// The operations to run if all checks hold.
     package var then: [TransactRequest.Operation]
-    /// They run if a check fails.
+    /// The operations to run if a check fails.
     package var otherwise: [TransactRequest.Operation]
     /// The fields below are those of SetRequest.
     package var view: UInt64
@@ -879,9 +882,9 @@ extension TransactRequest {
 /// lock, send Touch, and to release it, Delete, each with the condition that the value is the owner.
 package struct LockRequest: GeneratedMessage, Hashable {
     package var key: [UInt8]
-    /// Not empty, and different for each caller that wants the lock.
+    /// Identifies the caller. It must not be empty, and must differ between callers that compete for the lock.
     package var owner: [UInt8]
-    /// Above 0. Counts from the moment at which the caller gets the lock, which may be long after it asked.
+    /// The lock's time to live, above 0. It starts when the caller gets the lock, which may be long after it asked.
     package var ttlMilliseconds: Int64
     /// The next three fields are those of SetRequest.
     package var view: UInt64
@@ -890,7 +893,8 @@ package struct LockRequest: GeneratedMessage, Hashable {
     /// How long to wait before the answer is condition_failed; more than 10,000 counts as 10,000. To wait longer, send a
     /// new call with the answer's ticket.
     package var waitMilliseconds: Int
-    /// The least ticket gets the lock first. 0 = the primary gives one: its clock in microseconds since 1970.
+    /// The caller's place in the queue; the lowest ticket gets the lock first. With 0, the primary assigns its current
+    /// time in microseconds since 1970.
     package var ticket: UInt64
     /// As in SetRequest.
     package var requestID: String
@@ -970,7 +974,7 @@ package struct LockRequest: GeneratedMessage, Hashable {
 /// - `condition_failed` says that a watched key has changed, and that no command ran;
 /// - `version`, on request, is a point in the shard's history that a Watch can start `after` without missing a change.
 package struct RunRequest: GeneratedMessage, Hashable {
-    /// 0 to 15.
+    /// The number of the Redis database, from 0 to 15.
     package var database: Int
     /// RESP arrays of bulk strings, one after the other.
     package var commands: [UInt8]
@@ -990,8 +994,8 @@ package struct RunRequest: GeneratedMessage, Hashable {
     package var readOnly: Bool
     package var withVersion: Bool
     package var watched: [RunRequest.WatchedKey]
-    /// A command must satisfy all of them. The node that knows the caller adds that caller's ACL, because only the primary
-    /// learns which keys a script uses.
+    /// A command must satisfy all of these ACLs. The node that knows the caller adds that caller's ACL, because only the
+    /// primary learns which keys a script uses.
     package var acls: [RunRequest.Acl]
 
     package init(
@@ -1086,7 +1090,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
 extension RunRequest {
     package struct WatchedKey: GeneratedMessage, Hashable {
         package var key: [UInt8]
-        /// As the command WATCH returned it in an earlier Run; 0 = the key had no value.
+        /// The version that WATCH returned in an earlier Run, or 0 if the key had no value.
         package var version: Version
 
         package init(
@@ -1185,13 +1189,14 @@ extension RunRequest {
 /// Lists the keys of the whole cluster that begin with a prefix, a page at a time and in no order. Any node answers. A
 /// key that has a value from the first page to the last comes at least once.
 package struct ScanRequest: GeneratedMessage, Hashable {
-    /// Empty = all keys.
+    /// An empty prefix matches all keys.
     package var prefix: [UInt8]
-    /// Empty = from the start; otherwise next_page_token of the page before, from any node.
+    /// Empty for the first page; otherwise the previous page's next_page_token, from any node.
     package var pageToken: [UInt8]
     /// Return no values, only their sizes.
     package var keysOnly: Bool
-    /// A page ends once its keys and values reach this many bytes, or earlier: it may even be empty. 0 = 256 KiB.
+    /// A page ends once its keys and values reach this many bytes, or earlier: it may even be empty. The default is 256
+    /// KiB.
     package var maxPageBytes: Int
 
     package init(
@@ -1242,7 +1247,7 @@ package struct ScanRequest: GeneratedMessage, Hashable {
 
 package struct ScanResponse: GeneratedMessage, Hashable {
     package var items: [ScanResponse.Item]
-    /// Empty = this was the last page.
+    /// The token for the next request. It is empty on the last page.
     package var nextPageToken: [UInt8]
     /// The shard of the next page. A request to its primary saves a hop.
     package var nextShard: Int
@@ -1295,7 +1300,7 @@ extension ScanResponse {
     package struct Item: GeneratedMessage, Hashable {
         package var key: [UInt8]
         package var value: [UInt8]
-        /// 0 = never expires; otherwise rounded up, at least 1.
+        /// The remaining time to live, rounded up, or 0 if the key never expires.
         package var ttlMillisecondsRemaining: Int64
         package var version: Version
         package var valueBytes: Int
@@ -1358,10 +1363,10 @@ package struct WatchRequest: GeneratedMessage, Hashable {
     package var key: [UInt8]
     /// `key` is a prefix of at most 1,024 bytes; an empty one means all keys.
     package var isPrefix: Bool
-    /// Empty = begin; otherwise the cursor of the answer before, from any node. An answer to an empty cursor never waits.
+    /// The previous response's cursor, from any node. Leave it empty to start a watch; such a request never waits.
     package var cursor: [UInt8]
     /// With an empty cursor: report the changes with a greater version. Versions count in each shard, so all keys that are
-    /// watched must be of one shard. 0 = from now.
+    /// watched must be of one shard. With 0, the watch starts now.
     package var after: Version
     /// With an empty cursor: first report the values that are there, as changes.
     package var withExisting: Bool
@@ -1484,7 +1489,7 @@ extension WatchResponse {
     package struct Change: GeneratedMessage, Hashable {
         package var key: [UInt8]
         package var value: [UInt8]
-        /// 0 = never expires; otherwise rounded up, at least 1.
+        /// The remaining time to live, rounded up, or 0 if the key never expires.
         package var ttlMillisecondsRemaining: Int64
         package var version: Version
         /// The key was deleted, or it expired.
@@ -1543,12 +1548,13 @@ extension WatchResponse {
 
 package struct GetShardContentsRequest: GeneratedMessage, Hashable {
     package var shard: Int
-    /// Empty = from the start; otherwise next_page_token of the page before, from the same server.
+    /// Empty for the first page; otherwise the previous page's next_page_token, from the same server.
     package var pageToken: [UInt8]
     /// A page ends once its keys and values reach this many bytes, or earlier: it may even be empty, with a token for the
-    /// next one. 0 = everything in one response; RESOURCE_EXHAUSTED if that is larger than a frame.
+    /// next one. With 0, one response holds the whole shard, or fails with RESOURCE_EXHAUSTED if it is larger than a
+    /// frame.
     package var maxPageBytes: Int
-    /// Only servers of the cluster may send it.
+    /// Options for copying a shard to another replica. Only servers of the cluster may set this field.
     package var copy: ShardCopy?
     /// The pages show the shard as it was at the first one, so they hold whole transactions. Set it for every page. Each
     /// token is good once, and for a minute. A page has at most 1 MiB, or one record, also if max_page_bytes is 0.
@@ -1604,14 +1610,14 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
     }
 }
 
-/// What a server that copies a shard asks for.
+/// Selects the part of a shard that another server wants to copy.
 package struct ShardCopy: GeneratedMessage, Hashable {
     package var part: ShardCopy.Part
     /// The recipient must know this view, or a newer one.
     package var view: UInt64
     /// Only the records with a greater version.
     package var since: Version
-    /// Only the records of these buckets of the digests, a bit for each; empty = of all.
+    /// A bitmap that selects the digest buckets whose records are wanted. An empty bitmap selects all buckets.
     package var buckets: [UInt8]
 
     package init(
@@ -1661,14 +1667,14 @@ package struct ShardCopy: GeneratedMessage, Hashable {
 
 package struct GetShardContentsResponse: GeneratedMessage, Hashable {
     package var values: [ShardValue]
-    /// Empty = this was the last page.
+    /// The token for the next request. It is empty on the last page.
     package var nextPageToken: [UInt8]
     /// The fields below are for servers.
     /// The version of the shard's newest removed tombstone.
     package var horizon: Version
-    /// A word for each bucket; replicas that have the same values there have the same word.
+    /// A hash for each bucket of keys. Replicas with the same values in a bucket have the same hash.
     package var digests: [UInt64]
-    /// A part of the shard's call table.
+    /// A part of the shard's call table, which holds the results of recent writes to deduplicate retries.
     package var calls: [UInt8]
     /// The sender's wall clock, in milliseconds since 1970.
     package var wallMilliseconds: UInt64
@@ -1735,7 +1741,7 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
 package struct ShardValue: GeneratedMessage, Hashable {
     package var key: [UInt8]
     package var value: [UInt8]
-    /// 0 = never expires; otherwise rounded up, at least 1.
+    /// The remaining time to live, rounded up, or 0 if the key never expires.
     package var ttlMillisecondsRemaining: Int64
     package var version: Version
     /// A tombstone. Only servers get them.
@@ -1803,13 +1809,14 @@ package struct Hello: GeneratedMessage, Hashable {
     package var node: String
     package var serverVersion: String
     package var mapEpoch: UInt64
-    /// The cluster's identifier. A client that expects another one has the address of a stranger.
+    /// The cluster's identifier. A client that expects a different one has reached the wrong cluster.
     package var cluster: String
-    /// Tells the processes apart that the node has had.
+    /// Identifies this server process. It changes when the node restarts.
     package var process: UInt64
-    /// What another server proves its membership by; see Introduce.
+    /// The challenge that another server signs to prove that it belongs to the cluster; see Introduce in peer.proto.
     package var challenge: [UInt8]
-    /// For servers that start (R12): a hash of the registry's location, and the greatest revision seen there.
+    /// A hash of the registry's location, and the greatest revision seen there. A starting server uses them to detect a
+    /// registry that was restored from an old backup (R12).
     package var registry: UInt64
     package var registryRevision: UInt64
 
@@ -1981,9 +1988,9 @@ package struct GetShardMapRequest: GeneratedMessage, Hashable {
 }
 
 package struct GetShardMapResponse: GeneratedMessage, Hashable {
-    /// The map in force at the server, as a shard map's file has it.
+    /// The server's current shard map, in the format of a shard map file.
     package var json: [UInt8]
-    /// Its number, which the JSON need not name.
+    /// The map's epoch, which the JSON may omit.
     package var epoch: UInt64
     /// The views that the server knows.
     package var views: [View]
@@ -2068,7 +2075,7 @@ package struct GetViewRequest: GeneratedMessage, Hashable {
 
 /// The first request on a connection, of a client that has a token.
 package struct AuthenticateRequest: GeneratedMessage, Hashable {
-    /// As `shardkv token` printed it.
+    /// The token, as printed by `shardkv token`.
     package var token: String
 
     package init(
@@ -2133,14 +2140,14 @@ package struct AuthenticateResponse: GeneratedMessage, Hashable {
     }
 }
 
-/// Who holds a shard. The view with the greater number is right.
+/// The current replicas of a shard. Of two views, the one with the greater epoch is newer.
 package struct View: GeneratedMessage, Hashable {
     package var shard: Int
-    /// 0 = the server knows no view, only what the map wants.
+    /// The view's number. It is 0 if the server knows no view, and lists the nodes from the shard map instead.
     package var number: UInt64
-    /// Written and read. The first one is the primary, to which writes go.
+    /// The in-sync replicas, which serve reads. The first one is the primary, to which writes go.
     package var members: [View.Member]
-    /// Written, not read yet.
+    /// The replicas that are still copying the shard. They receive writes, but serve no reads yet.
     package var joining: [View.Member]
 
     package init(
@@ -2250,7 +2257,7 @@ extension View {
 package struct GetStatusRequest: GeneratedMessage, Hashable {
     /// Ask for `load` too.
     package var withLoad: Bool
-    /// The node whose status is wanted; the recipient asks it. Empty = the recipient.
+    /// The node whose status is wanted; the recipient forwards the request to it. The default is the recipient itself.
     package var node: String
 
     package init(
@@ -2297,10 +2304,10 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var shardCount: Int
     package var uptimeMilliseconds: UInt64
     package var memoryBytes: UInt64
-    /// 0 = unlimited.
+    /// The memory that records may use, or 0 if there is no limit.
     package var memoryLimitBytes: UInt64
     package var shards: [ShardStatus]
-    /// Why the newest shard map was refused; empty = it is in force.
+    /// Why the newest shard map was rejected. It is empty if that map is in force.
     package var mapError: String
     /// The server is shutting down.
     package var isDraining: Bool
@@ -2316,15 +2323,17 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var load: [LoadSample]
     /// The cluster's settings, as this node knows them.
     package var settings: SettingsReport?
-    /// All that counts against --max-memory. memory_bytes is the sum of the records and the tombstones.
+    /// A breakdown of the memory that counts against --max-memory. memory_bytes is the sum of the records and the
+    /// tombstones.
     package var memoryParts: [MemoryPart]
-    /// --max-memory; 0 = unlimited. memory_limit_bytes is the share that records may take.
+    /// The value of --max-memory, or 0 if there is no limit. memory_limit_bytes is the share that records may take.
     package var memoryBudgetBytes: Int
     /// The planner places the shards, and not a map file.
     package var isPlanned: Bool
     /// The node has a data directory.
     package var hasDisk: Bool
-    /// The voting members of etcd at this node's last probe. Empty = the registry is a directory, or they are unknown.
+    /// The voting members of etcd at this node's last probe. The list is empty if the registry is a directory, or they are
+    /// unknown.
     package var etcdMembers: [EtcdMember]
 
     package init(
@@ -2471,11 +2480,11 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
 package struct EtcdMember: GeneratedMessage, Hashable {
     /// In hexadecimal, as etcdctl prints it.
     package var id: String
-    /// The id, if the member has never started.
+    /// The member's name, or its id if it has never started.
     package var name: String
     /// HOST:PORT.
     package var address: String
-    /// Why the member does not count for etcd's quorum; empty = it is healthy.
+    /// Why the member does not count for etcd's quorum. It is empty if the member is healthy.
     package var failure: String
     /// No address of this node's --registry leads to the member.
     package var isUnlisted: Bool
@@ -2613,17 +2622,18 @@ package struct ProblemReport: GeneratedMessage, Hashable {
 /// What a node observes of another node. One node cannot tell whose fault a silence is.
 package struct PeerStatus: GeneratedMessage, Hashable {
     package var node: String
-    /// It has answered the last heartbeat.
+    /// The peer has answered the last heartbeat.
     package var isReached: Bool
-    /// Its own heartbeats arrive.
+    /// The peer's own heartbeats arrive at this node.
     package var isHeard: Bool
-    /// It has answered no heartbeat for two leases, or has ended.
+    /// The peer has answered no heartbeat for two lease periods, or has exited.
     package var isLost: Bool
-    /// In the last seconds it has fallen silent several times, or many of its answers were slow.
+    /// In the last seconds the peer has fallen silent several times, or many of its answers were slow.
     package var isUnstable: Bool
-    /// The registry knows that its process has ended, or its machine refuses connections to its port.
+    /// The registry knows that the peer's process has exited, or the peer's host refuses connections to its port.
     package var hasEnded: Bool
-    /// The link to it has been down for a lease: heartbeats or Stores get no answer. Shards keep only one of its ends.
+    /// The link to the peer has been down for a lease period: heartbeats or replication requests get no answer. Each shard
+    /// keeps only one of the link's two nodes.
     package var isDown: Bool
 
     package init(
@@ -2689,7 +2699,7 @@ package struct LoadSample: GeneratedMessage, Hashable {
     package var ageMilliseconds: Int
     package var durationMilliseconds: Int
     package var requests: UInt64
-    /// The times of a sample of the requests; 0 = none was timed.
+    /// The latencies of a sample of the requests, or 0 if no request was timed.
     package var medianMicroseconds: Int
     package var p99Microseconds: Int
     package var memoryBytes: UInt64
@@ -2745,7 +2755,7 @@ package struct LoadSample: GeneratedMessage, Hashable {
     }
 }
 
-/// What clients and other nodes hold of a server.
+/// One category of a server's memory use.
 package struct MemoryPart: GeneratedMessage, Hashable {
     /// records, tombstones, replication, calls, waiters, connections or log.
     package var name: String
@@ -2793,10 +2803,12 @@ package struct ConnectionUsage: GeneratedMessage, Hashable {
     package var limit: Int
     /// How many of `limit` are kept for other nodes and operators.
     package var reserved: Int
-    /// Of incomplete requests and unread answers; beyond the limit the connection that holds most ends.
+    /// The memory held by incomplete requests and unread responses. Above the limit, the server closes the connection that
+    /// holds the most.
     package var bytes: Int
     package var limitBytes: Int
-    /// Since the server's start: connections that ended for the memory that they held, and clients that found no room.
+    /// Counts since the server started: connections closed for holding too much memory, and clients refused for lack of
+    /// room.
     package var endedForMemory: Int
     package var turnedAway: Int
 
@@ -2866,13 +2878,13 @@ package struct ShardStatus: GeneratedMessage, Hashable {
     package var copiedKeys: UInt64
     package var copiedBytes: UInt64
     package var source: String
-    /// WAITING: the nodes that it waits for.
+    /// In the state WAITING: the nodes that the shard is waiting for.
     package var awaited: [String]
-    /// The number of the newest view that the node knows; 0 = none.
+    /// The number of the newest view that the node knows, or 0 if it knows none.
     package var view: UInt64
     /// The members, the primary first.
     package var members: [View.Member]
-    /// How long it has been copying; 0 = it is not.
+    /// How long the replica has been copying the shard, or 0 if it is not copying.
     package var copyElapsedMilliseconds: UInt64
     /// A hash of the keys and versions of all values.
     package var digest: UInt64
@@ -2978,7 +2990,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
     }
 }
 
-/// Who causes one node's load. It needs the permission administer, because keys can be secrets.
+/// Asks which keys and clients cause a node's load. It needs the permission administer, because keys can be secrets.
 package struct GetTopRequest: GeneratedMessage, Hashable {
     /// As in GetStatusRequest.
     package var node: String
@@ -3019,7 +3031,7 @@ package struct GetTopRequest: GeneratedMessage, Hashable {
 /// Estimates from samples. The sum over all nodes counts each request and each record once. Keys are cut off after 128
 /// bytes. Each thread of the node has its own rows of keys and clients, so add up equal ones.
 package struct GetTopResponse: GeneratedMessage, Hashable {
-    /// The requests that clients have sent to this node in the last ten seconds, and the largest parts of them.
+    /// The rate of client requests to this node in the last ten seconds, followed by the busiest keys and clients.
     package var requestsPerSecond: Double
     package var keys: [GetTopResponse.Key]
     package var clients: [GetTopResponse.Client]
@@ -3095,10 +3107,10 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
 extension GetTopResponse {
     package struct Key: GeneratedMessage, Hashable {
         package var key: [UInt8]
-        /// Tells keys apart that were cut off.
+        /// A hash of the whole key, which distinguishes keys that were truncated.
         package var hash: UInt64
         package var requestsPerSecond: Double
-        /// The part of them that writes.
+        /// The share of requests_per_second that are writes.
         package var writesPerSecond: Double
 
         package init(
@@ -3200,7 +3212,7 @@ extension GetTopResponse {
 extension GetTopResponse {
     package struct Prefix: GeneratedMessage, Hashable {
         package var prefix: [UInt8]
-        /// Of all records with the prefix, so a longer prefix counts in a shorter one too.
+        /// The size of all records with this prefix, including those also listed under a longer prefix.
         package var bytes: UInt64
 
         package init(
@@ -3244,11 +3256,11 @@ extension GetTopResponse {
 extension GetTopResponse {
     package struct SlowRequest: GeneratedMessage, Hashable {
         package var method: String
-        /// Empty = it names no single key.
+        /// Empty if the request does not name exactly one key.
         package var key: [UInt8]
         package var token: String
         package var address: String
-        /// How long ago it ended, and how long it took.
+        /// How long ago the request finished, and how long it took.
         package var ageMilliseconds: UInt64
         package var durationMilliseconds: UInt64
         /// "loop", "replica" or "disk".
@@ -3316,9 +3328,9 @@ extension GetTopResponse {
     }
 }
 
-/// What all nodes of a cluster share.
+/// The settings that all nodes of a cluster share.
 package struct SettingsReport: GeneratedMessage, Hashable {
-    /// The level of writes that name none. Never UNSPECIFIED.
+    /// The default durability level of writes. It is never UNSPECIFIED.
     package var durability: DurabilityLevel
     /// The limits of new writes. Larger keys and values that are stored already stay usable.
     package var maxKeyBytes: Int
@@ -3370,7 +3382,8 @@ package struct SettingsReport: GeneratedMessage, Hashable {
 }
 
 /// Changes the cluster's settings; a field that is 0 keeps its setting. Any node answers, once the registry has the
-/// change. The other nodes follow within moments. FAILED_PRECONDITION = a node of the cluster cannot meet the settings.
+/// change. The other nodes follow within moments. The call fails with FAILED_PRECONDITION if a node of the cluster
+/// cannot meet the settings.
 package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     package var durability: DurabilityLevel
     package var maxKeyBytes: Int
@@ -3415,9 +3428,9 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     }
 }
 
-/// What the planner aims at.
+/// The goals of the planner, which assigns shards to nodes.
 package struct PolicyReport: GeneratedMessage, Hashable {
-    /// False = the cluster follows a map file, and the fields up to `removed` are empty.
+    /// If false, the cluster follows a map file, and the fields up to `removed` are empty.
     package var isPlanned: Bool
     package var shards: Int
     package var replicas: Int
@@ -3525,15 +3538,15 @@ package struct GetPolicyRequest: GeneratedMessage, Hashable {
 }
 
 /// A field that is not set keeps its value. Any node answers, once the registry has the change, and a retry does no
-/// harm. FAILED_PRECONDITION = too few nodes would stay, or the cluster follows a map file.
+/// harm. The call fails with FAILED_PRECONDITION if too few nodes would stay, or the cluster follows a map file.
 package struct ChangePolicyRequest: GeneratedMessage, Hashable {
     package var mode: PlacementMode
     package var replicas: Int?
-    /// 0 = the default.
+    /// 0 restores the default.
     package var minMembers: Int?
     /// At least 1000.
     package var replaceAfterMilliseconds: UInt64?
-    /// No replica moves for so long; 0 ends a pause.
+    /// Suspends all replica moves for this time. 0 ends a pause.
     package var pauseMilliseconds: UInt64?
     /// Nodes that are to have no shards. GetPlan tells whether the others can take them, and when that is done.
     package var remove: [String]
@@ -3630,7 +3643,7 @@ package struct ChangePolicyRequest: GeneratedMessage, Hashable {
 package struct GetPlanRequest: GeneratedMessage, Hashable {
     /// Plan as if these nodes were removed.
     package var without: [String]
-    /// The node that is to answer; the recipient asks it. Empty = the node that runs the planner.
+    /// The node that should answer; the recipient forwards the request. The default is the node that runs the planner.
     package var node: String
 
     package init(
@@ -3674,11 +3687,11 @@ package struct GetPlanRequest: GeneratedMessage, Hashable {
 }
 
 package struct GetPlanResponse: GeneratedMessage, Hashable {
-    /// False = the cluster follows a map file, and this is the plan for the mode PLANNED.
+    /// If false, the cluster follows a map file, and this is the plan for the mode PLANNED.
     package var isPlanned: Bool
     /// The nodes of the shard map; before the first map, those that have registered.
     package var nodes: [String]
-    /// The first shard map waits for so many nodes; 0 = it exists.
+    /// The number of nodes needed to bootstrap the first shard map, or 0 once that map exists.
     package var awaitedNodes: Int
     /// The nodes that do not answer.
     package var silent: [String]
@@ -3787,9 +3800,9 @@ package struct GetPlanResponse: GeneratedMessage, Hashable {
 
 package struct ReplicaMove: GeneratedMessage, Hashable {
     package var shard: Int
-    /// Empty = the shard gains a replica.
+    /// Empty if the shard gains a replica.
     package var source: String
-    /// Empty = the shard loses a replica.
+    /// Empty if the shard loses a replica.
     package var target: String
 
     package init(
@@ -3836,9 +3849,9 @@ package struct ReplicaMove: GeneratedMessage, Hashable {
 
 /// How far the planner is in emptying some nodes. They can be stopped once the map lacks them and last_copies is empty.
 package struct RemovalReport: GeneratedMessage, Hashable {
-    /// The policy has all of them as removed.
+    /// The policy lists all of these nodes as removed.
     package var isInForce: Bool
-    /// Why ChangePolicy would refuse to remove them; empty = it would not.
+    /// Why ChangePolicy would refuse to remove the nodes. It is empty if the removal is allowed.
     package var refusal: String
     package var replicasLeft: Int
     /// Why the removal cannot finish without an operator, each with its remedy.
@@ -3900,18 +3913,18 @@ package struct RemovalReport: GeneratedMessage, Hashable {
     }
 }
 
-/// An operator's word that a node will not come back with what it had of a shard, or that a reported loss is known.
+/// Lets an operator declare that a node's copy of a shard is lost for good, or acknowledge a reported data loss.
 package struct RecoverRequest: GeneratedMessage, Hashable {
     package var shard: Int
     /// The node that is lost. A request needs this field, without_disks or acknowledged_view.
     package var node: String
-    /// False = only tell what would happen.
+    /// If false, the request is a dry run that only reports what would happen.
     package var isConfirmed: Bool
     /// If set, nothing is given up. The shard's primary stops reporting a loss that this view or an earlier one recorded.
     package var acknowledgedView: UInt64
-    /// The disks without which the shard's members have started are lost.
+    /// Declares the missing disks lost, where members of the shard have restarted without their disks.
     package var withoutDisks: Bool
-    /// The node that is to decide; the recipient asks it. Empty = the recipient.
+    /// The node that should decide; the recipient forwards the request to it. The default is the recipient itself.
     package var recipient: String
 
     package init(
@@ -3969,9 +3982,9 @@ package struct RecoverRequest: GeneratedMessage, Hashable {
 }
 
 package struct RecoverResponse: GeneratedMessage, Hashable {
-    /// What happens, or would, in words.
+    /// A description of the effect, for people to read.
     package var text: String
-    /// It changes something.
+    /// The request changes something, or would if it were confirmed.
     package var applies: Bool
     package var outcome: RecoveryOutcome
 
@@ -4232,12 +4245,12 @@ extension HeartbeatResponse {
     }
 }
 
-/// Asks for a grant: leave to answer reads for the time of a lease, counted from when this was sent.
+/// Asks for a grant: permission to serve reads for one lease period, counted from when this request was sent.
 package struct HeartbeatRequest: GeneratedMessage, Hashable {
     package var node: String
     package var process: UInt64
     package var incarnation: UInt64
-    /// The recipient's process and the last of its changes that the sender has taken in.
+    /// The recipient's process, and the number of its last view change that the sender has received.
     package var knownProcess: UInt64
     package var knownChange: UInt64
     /// The sender's wall clock.
@@ -4311,27 +4324,27 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var views: [HeartbeatResponse.ViewEntry]
     package var change: UInt64
     package var wallMilliseconds: UInt64
-    /// The node has memory for more.
+    /// The node has enough free memory to accept more records.
     package var hasRoom: Bool
-    /// For how long its disk has not had all that its memory has.
+    /// How long the node's disk has been lagging behind its memory.
     package var unflushedMilliseconds: UInt64
-    /// The process is about to end, and takes no shards over.
+    /// The process is shutting down, and takes over no shards.
     package var isLeaving: Bool
     /// This node's row of the link matrix: the nodes that do not answer it, and those that have lately answered late.
     package var down: [String]
     package var late: [String]
-    /// The nodes that answer it much more slowly than the others do.
+    /// The nodes that answer this node much more slowly than the others do.
     package var slow: [String]
     package var padding: [UInt8]
-    /// How long its disk has lately taken to flush durable writes.
+    /// How long the node's disk has recently taken to flush durable writes.
     package var flushMilliseconds: Int
-    /// Its disk takes no records.
+    /// Writes to the node's disk are failing.
     package var diskFails: Bool
-    /// It copies a shard, and gets on with that.
+    /// The node is copying a shard, and is making progress.
     package var isCopying: Bool
-    /// How full its share of memory for records is; 0 if it has no limit.
+    /// How full the node's memory for records is, or 0 if it has no limit.
     package var memoryPercent: Int
-    /// Its call tables are short of memory, so primaries should forget calls early.
+    /// The node's call tables, which deduplicate retries, are short of memory, so primaries should forget calls early.
     package var callsCrowded: Bool
 
     package init(
@@ -4601,7 +4614,7 @@ package struct GatherRequest: GeneratedMessage, Hashable {
 }
 
 package struct GatherResponse: GeneratedMessage, Hashable {
-    /// Empty = the recipient has no newer entry.
+    /// The encoded entries. The field is empty if the recipient has no newer entry.
     package var entries: [UInt8]
     /// As in StoreRequest.
     package var now: UInt64
@@ -4733,11 +4746,11 @@ extension GetPositionsRequest {
 }
 
 package struct GetPositionsResponse: GeneratedMessage, Hashable {
-    /// Of the process that answers.
+    /// The incarnation of the responding process. It grows with each restart of the node.
     package var incarnation: UInt64
-    /// The node has all that its processes had from this incarnation on.
+    /// The node has lost no data since the start of this incarnation.
     package var intactSince: UInt64
-    /// Shards for which it cannot answer yet are left out.
+    /// Shards for which the node cannot answer yet are left out.
     package var positions: [GetPositionsResponse.Position]
 
     package init(
@@ -4786,13 +4799,13 @@ package struct GetPositionsResponse: GeneratedMessage, Hashable {
 extension GetPositionsResponse {
     package struct Position: GeneratedMessage, Hashable {
         package var shard: Int
-        /// Of the copy's last entry; 0 = there is no copy, or it is damaged.
+        /// The version of the copy's last entry, or 0 if there is no copy or the copy is damaged.
         package var version: Version
         /// The copy was catching up or is damaged, so it is not exactly the shard after that entry.
         package var isMixed: Bool
-        /// Of its newest record or entry.
+        /// The version of the copy's newest record or entry.
         package var newestVersion: Version
-        /// It comes with replicated Sets that its entries lack.
+        /// The copy includes Sets that came directly from replicating clients, and are not yet among its entries.
         package var hasWitnessedSets: Bool
 
         package init(
