@@ -1,20 +1,21 @@
-/// Names a write, so that it takes effect once however often it is sent: `CallId` of kv.proto.
+/// Identifies a write, so that it takes effect once however often it is retried. It mirrors `CallId` in kv.proto.
 public struct CallID: Sendable, Hashable, BitwiseCopyable {
-    /// A random number of the client; 0 = the write has no id.
+    /// A random number that identifies the client, or 0 if the write has no id.
     public var client: UInt64
     /// Counts the client's calls to one shard.
     public var number: UInt64
-    /// The least number that the client may still send to that shard.
+    /// The lowest call number that the client may still send to the shard. The shard can forget earlier calls.
     public var firstOpen: UInt64
     /// When the call began, in milliseconds since 1970.
     public var began: UInt64
-    /// Calls with the same lane follow each other, in whichever shard. 0 = it has none.
+    /// Identifies a sequence of calls, to any shards, that never overlap in time. It is 0 if the call is in no
+    /// sequence.
     public var lane: UInt64
 
-    /// No id.
+    /// The placeholder for a write without an id.
     @inlinable public static var none: CallID { CallID(client: 0, number: 0, firstOpen: 0, began: 0) }
 
-    /// An id with these parts.
+    /// Creates an id from its fields.
     @inlinable
     public init(client: UInt64, number: UInt64, firstOpen: UInt64, began: UInt64, lane: UInt64 = 0) {
         self.client = client
@@ -24,13 +25,14 @@ public struct CallID: Sendable, Hashable, BitwiseCopyable {
         self.lane = lane
     }
 
-    /// Whether it is no id.
+    /// Whether this is the placeholder for a write without an id.
     @inlinable public var isNone: Bool { client == 0 }
 }
 
 extension CallID {
-    /// The call that a `request_id` of kv.proto names: a client of its own, with this one call.
-    /// - Parameter text: NUL-terminated. Nil unless it has 32 hexadecimal digits, bare or grouped as in a UUID.
+    /// Converts a `request_id` of kv.proto. Each request id acts as a separate client that makes a single call.
+    /// - Parameter text: a NUL-terminated string. The result is nil unless it has 32 hexadecimal digits, bare or
+    ///   grouped as in a UUID.
     package init?(requestID text: UnsafePointer<CChar>) {
         var (id, digitCount, next) = (UInt128(0), 0, text)
         while next.pointee != 0, digitCount < 32 {
@@ -45,7 +47,7 @@ extension CallID {
         }
         guard digitCount == 32, next.pointee == 0 else { return nil }
         let (high, low) = (UInt64(id >> 64), UInt64(truncatingIfNeeded: id))
-        // Some generators count in one half of the id, so the client depends on both.
+        // Some UUID generators vary only one half of the id, so derive the client number from both halves.
         self.init(client: max(1, low ^ high &* 0x9E37_79B9_7F4A_7C15), number: high, firstOpen: 0, began: high >> 16)
     }
 }

@@ -1,4 +1,5 @@
-/// Gives the ids of one client's calls to one shard (S5).
+/// Generates the ids of one client's writes to one shard. The shard uses them to execute a retried write only once
+/// (S5).
 package struct CallSeries: Sendable {
     private var nextNumber: UInt64 = 1
     private var firstOpen: UInt64 = 1
@@ -10,7 +11,7 @@ package struct CallSeries: Sendable {
 
     package init() {}
 
-    /// Opens a call. `end` must follow, whatever becomes of it.
+    /// Returns the id for a new call. The caller must pass it to `end` later, whether the call succeeds or fails.
     /// - Parameter now: the client's clock, in milliseconds since 1970.
     package mutating func begin(client: UInt64, now: UInt64) -> CallID {
         defer { nextNumber += 1 }
@@ -18,7 +19,7 @@ package struct CallSeries: Sendable {
         return CallID(client: client, number: nextNumber, firstOpen: firstOpen, began: began)
     }
 
-    /// The client will not send this call again.
+    /// Records that the client will not retry this call any more.
     package mutating func end(_ call: CallID) {
         guard call.number == firstOpen else {
             if call.number > firstOpen { ended.insert(call.number) }
@@ -27,7 +28,8 @@ package struct CallSeries: Sendable {
         repeat { firstOpen += 1 } while !ended.isEmpty && ended.remove(firstOpen) != nil
     }
 
-    /// Takes in the times of a refusal with the reason `tooOld`, so that the shard accepts the next call.
+    /// Corrects the clock offset after a `tooOld` error, so that the shard accepts the next call. The shard rejects new
+    /// calls that began at or before `floor`.
     package mutating func adjust(serverTime: UInt64, floor: UInt64, now: UInt64) {
         if serverTime > 0 { clockOffset = serverTime &- now }
         self.floor = floor

@@ -4,7 +4,8 @@
     package import Darwin
 #endif
 
-/// Equal as long as a path leads to the same file in the same state, as far as the file system's clock can tell.
+/// A file's inode, size and modification time, used to detect that the file was changed or replaced. Two changes within
+/// one tick of the file system's clock can look alike.
 package struct FileIdentity: Sendable, Equatable {
     private let device: UInt64
     private let inode: UInt64
@@ -12,7 +13,7 @@ package struct FileIdentity: Sendable, Equatable {
     private let modifiedSeconds: Int64
     private let modifiedNanoseconds: Int64
 
-    /// What the path leads to now, through symbolic links; nil if nothing.
+    /// Reads the identity of the file at `path`, following symbolic links. Returns nil if `stat` fails.
     package init?(path: String) {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }
@@ -32,7 +33,7 @@ package struct FileIdentity: Sendable, Equatable {
         modifiedNanoseconds = Int64(modified.tv_nsec)
     }
 
-    /// Milliseconds since 1970; 0 for a time before.
+    /// The modification time in milliseconds since 1970, or 0 if it is earlier than that.
     package var modifiedAtMilliseconds: UInt64 {
         modifiedSeconds < 0 ? 0 : UInt64(modifiedSeconds) &* 1000 &+ UInt64(modifiedNanoseconds / 1_000_000)
     }

@@ -3,10 +3,10 @@ public import Synchronization
 /// A reading of one clock, in milliseconds. Each clock has its own type, so the compiler refuses code that mixes two
 /// clocks. A duration is a plain number of milliseconds.
 public protocol Instant: Comparable, Sendable {
-    /// The plain number, for storage and wire formats.
+    /// The raw clock reading, for storage and wire formats.
     var milliseconds: UInt64 { get }
 
-    /// Takes a plain number that this clock has given.
+    /// Wraps a raw reading of this clock.
     init(milliseconds: UInt64)
 }
 
@@ -45,15 +45,15 @@ extension Instant {
 /// A reading of a server's monotonic clock, which nobody sets. Leases, timeouts and the deadlines in memory use it. It
 /// has a meaning only in the process that read it.
 @frozen public struct MonotonicTime: Instant, BitwiseCopyable {
-    /// The plain number, for storage and wire formats.
+    /// The raw clock reading, for storage and wire formats.
     public let milliseconds: UInt64
 
-    /// Takes a plain number that the monotonic clock has given.
+    /// Wraps a raw reading of the monotonic clock.
     @inlinable public init(milliseconds: UInt64) { self.milliseconds = milliseconds }
 }
 
 extension MonotonicTime: AtomicRepresentable {
-    /// The same as that of the plain number.
+    /// An instant is stored atomically as its `UInt64` reading.
     public typealias AtomicRepresentation = UInt64.AtomicRepresentation
 
     /// Converts an instant for an `Atomic`.

@@ -11,7 +11,7 @@ package struct Limits: Sendable, Hashable {
         self.maxValueBytes = maxValueBytes
     }
 
-    /// Clients and other nodes take no larger answer, so nothing larger can be read or copied.
+    /// The largest payload that clients and other nodes accept. A larger record could be neither read nor copied.
     package static let largestPayloadBytes = 128 << 20
 
     /// The largest payload of a frame: a key and a value with room for the other fields of their message.

@@ -1,6 +1,6 @@
-/// Words as bytes of a message, the least significant byte of each first.
+/// Converts between 64-bit words and their little-endian bytes.
 extension [UInt64] {
-    /// Bytes that are no whole word are left out.
+    /// Decodes the words, ignoring trailing bytes that do not fill a word.
     package init(littleEndian bytes: UnsafeRawBufferPointer) {
         self.init(unsafeUninitializedCapacity: bytes.count / 8) { words, count in
             count = bytes.count / 8

@@ -1,6 +1,6 @@
 /// What a stored record says about its key.
 public enum RecordKind: UInt8, Sendable {
-    /// The key has a value. Its deadline may have passed: only the shard's primary ends a value.
+    /// The key has a value. Its deadline may have passed: only the shard's primary expires a value.
     case live = 0
     /// A tombstone: the key was deleted or has expired. It keeps an older record from coming back.
     case deleted = 1

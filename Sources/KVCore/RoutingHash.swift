@@ -7,14 +7,14 @@ public enum RoutingHash {
         UInt32(truncatingIfNeeded: fingerprint(key))
     }
 
-    /// 64 bits that tell keys apart, the same on every node. The lower 32 are the FNV-1 hash: in a product they depend
-    /// on nothing above them, so the upper 32 come at no cost.
+    /// Returns a 64-bit hash of the key that is the same on every node. Its lower 32 bits are the FNV-1 hash: the low
+    /// bits of a product do not depend on the high bits, so one multiplication computes both halves.
     @inlinable @inline(__always)
     public static func fingerprint(_ key: UnsafeRawBufferPointer) -> UInt64 {
         var hash: UInt64 = 2_166_136_261
         guard var next = key.baseAddress else { return hash }
         let end = next + key.count
-        // Eight at a time, which the compiler unrolls.
+        // Hash eight bytes per iteration; the compiler unrolls the inner loop.
         while end - next >= 8 {
             for offset in 0..<8 { hash = extended(hash, next + offset) }
             next += 8

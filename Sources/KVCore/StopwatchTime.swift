@@ -1,4 +1,5 @@
-/// A reading of the fine clock that measures how long work takes. Only the difference of two readings has a meaning.
+/// A reading of the high-resolution clock that measures how long work takes. Only the difference of two readings has a
+/// meaning.
 @frozen public struct StopwatchTime: Comparable, Sendable, BitwiseCopyable {
     @usableFromInline let reading: UInt64
 

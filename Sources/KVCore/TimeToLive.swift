@@ -20,7 +20,7 @@ public enum TimeToLive {
         deadline != 0 && deadline <= now
     }
 
-    /// What is left of a deadline that has not passed: 0 = never expires, otherwise at least 1 and at most `Int64.max`.
+    /// Returns the time left until a deadline, from 1 to `Int64.max`, or 0 if the value never expires.
     @inlinable
     public static func remainingMilliseconds(deadline: UInt64, now: UInt64) -> Int64 {
         if deadline == 0 { return 0 }

@@ -1,6 +1,8 @@
-/// The place of a write in its shard's stream. It grows with each write of a key, so it is a fencing token.
+/// The position of a write in its shard's history. It grows with each write of a key, so it can serve as a fencing
+/// token.
 ///
-/// Shape: 64 bits, with the number of the shard's view in the upper 32, and a count of that view's entries below.
+/// The upper 32 bits hold the number of the shard's view, which grows whenever the shard's replicas change. The lower
+/// 32 bits count the entries (writes) within that view.
 public struct Version: Sendable, Hashable, Comparable, RawRepresentable, CustomStringConvertible, BitwiseCopyable {
     /// The version as the plain integer that travels in messages.
     public var rawValue: UInt64
@@ -19,10 +21,10 @@ public struct Version: Sendable, Hashable, Comparable, RawRepresentable, CustomS
     /// The number of the view whose primary gave this version.
     @inlinable public var view: UInt64 { rawValue >> 32 }
 
-    /// The place among that view's entries, from 1.
+    /// The position of the entry within its view, starting at 1.
     @inlinable public var count: UInt32 { UInt32(truncatingIfNeeded: rawValue) }
 
-    /// Whether it is `none`.
+    /// Whether this is `Version.none`, the placeholder for a missing version.
     @inlinable public var isNone: Bool { rawValue == 0 }
 
     /// The integer in decimal digits.

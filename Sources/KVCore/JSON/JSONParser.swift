@@ -57,7 +57,7 @@ package struct JSONParser {
         return .array(elements)
     }
 
-    /// The opening bracket, elements between commas, the closing bracket.
+    /// Parses a bracketed, comma-separated list, calling `element` for each item.
     private mutating func sequence(
         closedBy close: Unicode.Scalar,
         element: (inout JSONParser) throws(JSONError) -> Void
@@ -131,7 +131,7 @@ extension JSONParser {
         throw unexpected("'\"'")
     }
 
-    /// What stands behind a backslash.
+    /// Parses the escape sequence after a backslash.
     private mutating func escape() throws(JSONError) -> Unicode.Scalar {
         let simple: [(Unicode.Scalar, Unicode.Scalar)] = [
             ("\"", "\""), ("\\", "\\"), ("/", "/"), ("n", "\n"), ("t", "\t"), ("r", "\r"), ("b", "\u{8}"),
@@ -175,7 +175,7 @@ extension JSONParser {
         return error("expected \(expected), found \(found)")
     }
 
-    /// A fault at the current byte. Lines and columns count from 1, columns in Unicode scalars.
+    /// Makes an error located at the current byte. Lines and columns count from 1, columns in Unicode scalars.
     private func error(_ message: String) -> JSONError {
         let before = bytes[..<offset]
         let line = before.count { $0 == UInt8(ascii: "\n") } + 1
@@ -185,7 +185,7 @@ extension JSONParser {
     }
 }
 
-/// The first place at which a text is no JSON.
+/// The first syntax error in a JSON document, with its position.
 package struct JSONError: Error, Hashable {
     package let line: Int
     package let column: Int

@@ -1,7 +1,7 @@
-/// Text on its way into JSON and into messages.
+/// Quotes and shortens strings for JSON output and error messages.
 package enum JSONText {
-    /// In double quotes; quotes, backslashes and control characters escaped, so that a name can neither break a line
-    /// nor steer a terminal.
+    /// Returns the text in double quotes. Quotes, backslashes and control characters are escaped, so that a name can
+    /// neither break a line nor control a terminal.
     package static func quoted(_ text: String) -> String {
         var result = "\""
         for scalar in text.unicodeScalars {
@@ -19,7 +19,7 @@ package enum JSONText {
         return result + "\""
     }
 
-    /// For a message: quoted, and cut where a hostile file would flood the log.
+    /// Quotes and truncates a text for an error message, so that a hostile file cannot flood the log.
     package static func quotedShort(_ text: String) -> String {
         quoted(shortened(text))
     }

@@ -1,5 +1,5 @@
-/// A JSON document as it was written: members in the file's order, repeated names included, numbers as text. That is
-/// what it takes to name the place of every fault; decoders that fill a struct stop at the first one and lose the rest.
+/// A JSON document as it was written: members in the file's order, repeated names included, numbers as text. This lets
+/// a validator report every error with its location, whereas `Decodable` stops at the first one.
 package enum JSONValue: Equatable {
     case null
     case boolean(Bool)
