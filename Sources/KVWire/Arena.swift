@@ -1,15 +1,15 @@
 internal import CProtobufC
 
-/// Memory for the C structs that protobuf-c unpacks and packs: a pointer that only moves forward.
+/// A bump allocator for the C structs that protobuf-c unpacks and packs.
 ///
 /// An unpack that does not fit returns nil and leaves `isOverflown` set, which bounds what hostile input can allocate.
 struct Arena {
-    /// The block in use.
+    /// The start of the free space in the current block.
     private var next: UnsafeMutableRawPointer
     private var end: UnsafeMutableRawPointer
-    /// How many bytes it may still take from the heap when the block is full.
+    /// How many bytes the arena may still take from the heap when the block is full.
     private var spareBytes: Int
-    /// The last block from the heap. The first word of each points at the one before.
+    /// The newest heap block. The first word of each heap block points to the previous one.
     private var heapBlock: UnsafeMutableRawPointer?
     private var heapBlockBytes = 4096
     private(set) var isOverflown = false
@@ -23,7 +23,7 @@ struct Arena {
         self.spareBytes = spareBytes
     }
 
-    /// What protobuf-c allocates through. It holds as long as the arena stays at this address.
+    /// Returns a protobuf-c allocator backed by the arena. It is valid while the arena stays at this address.
     static func allocator(of arena: UnsafeMutablePointer<Arena>) -> ProtobufCAllocator {
         ProtobufCAllocator(
             alloc: { $0.unsafelyUnwrapped.assumingMemoryBound(to: Arena.self).pointee.allocate($1) },
@@ -82,9 +82,9 @@ struct Arena {
     }
 }
 
-/// What the pointers of an outgoing C message point at.
+/// Allocation of the strings, lists and nested messages of an outgoing C message.
 extension Arena {
-    /// Lends an arena without a limit, which begins on the stack.
+    /// Calls `body` with an unlimited arena whose first block is on the stack.
     @inline(__always)
     static func withRoomForPacking<Result>(_ body: (inout Arena) -> Result) -> Result {
         withUnsafeTemporaryAllocation(byteCount: 512, alignment: alignment) { block in
@@ -101,7 +101,7 @@ extension Arena {
         return pointer
     }
 
-    /// A NUL-terminated copy. What follows a NUL in `string` is not sent.
+    /// Copies a string into the arena as a C string. Any text after an embedded NUL is not sent.
     mutating func text(_ string: String) -> UnsafeMutablePointer<CChar> {
         let count = string.utf8.count + 1
         let copy = allocate(CChar.self, count: count)

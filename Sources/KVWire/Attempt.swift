@@ -1,7 +1,7 @@
-/// What a caller that need not wait to the end gets from a request.
+/// The outcome of a request whose caller may stop waiting early: the response, or a way to get it later.
 package enum Attempt<Response: Message>: Sendable {
-    /// Call it once, with what to call at the request's end: perhaps at once, on any thread. It returns what cancels
-    /// the request.
+    /// Registers a completion handler, and returns a function that cancels the request. Call it only once. The handler
+    /// may run immediately, and on any thread.
     package typealias Late =
         @Sendable (_ completion: @escaping @Sendable (Result<Response, RPCError>) -> Void) -> @Sendable () -> Void
 

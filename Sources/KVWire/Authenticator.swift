@@ -1,8 +1,9 @@
-/// Lets a port say who is calling, in the place of an Authenticate request. It allows nothing: the handler checks
-/// each request itself, so the callers of a port that never uses it are refused. Owned by one thread.
+/// Lets a port, such as the gRPC port, identify its caller without an Authenticate request. The handler still checks
+/// the permissions of every request, so a port that never presents a token cannot bypass them. Only one thread may use
+/// it.
 package protocol Authenticator: AnyObject {
     /// Sets the token for the connection's next requests.
-    /// - Parameter token: nil = the connection's certificate counts.
+    /// - Parameter token: the caller's token, or nil to identify the caller by its certificate.
     func present(token: [UInt8]?, on connection: UInt64)
 
     /// Whether the server knows the connection's present token or certificate.

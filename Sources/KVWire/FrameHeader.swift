@@ -57,7 +57,7 @@ package struct FrameHeader: Sendable, Hashable {
     }
 }
 
-/// What a frame is. Numbers that are not listed are skipped by their length.
+/// The type of a frame. Receivers skip frames of unknown types.
 package enum FrameType: UInt8, Sendable {
     case hello = 1
     case request = 2
@@ -71,7 +71,7 @@ package enum FrameType: UInt8, Sendable {
 package enum FrameFlags {
     /// On a PING: this is the answer to one.
     package static let acknowledgement: UInt8 = 1
-    /// On a REQUEST: the node takes it to a replica of its shard, and retries it through a failover.
+    /// On a REQUEST: the node forwards the request to a replica of its shard, and retries it through a failover.
     package static let routed: UInt8 = 2
 }
 
@@ -80,7 +80,7 @@ package enum Preface {
     package static let version: UInt8 = 2
     package static let bytes: [UInt8] = Array("ShardKV".utf8) + [version]
 
-    /// What a server says to a client that began with other bytes.
+    /// Returns the error message for a client that sent an invalid preface.
     static func complaint(about arrived: UnsafeRawBufferPointer) -> String {
         guard arrived.count >= bytes.count, arrived.starts(with: bytes.dropLast()) else {
             return "expected the ShardKV preface, version \(version)"

@@ -1,11 +1,11 @@
-/// The one decode step: bytes in; a frame, "more bytes are needed", or a frame that is too large out.
+/// Splits a byte stream into frames, one at a time.
 package enum FrameParser {
     package enum Step {
         /// `payload` points into the input.
         case frame(FrameHeader, payload: UnsafeRawBufferPointer)
         /// The frame at the start of the input takes this many bytes in all, as far as is known yet.
         case incomplete(bytesNeeded: Int)
-        /// The payload is longer than allowed; nothing of it was looked at.
+        /// The payload exceeds the limit. Only the header was read.
         case tooLarge(FrameHeader)
     }
 

@@ -95,7 +95,7 @@ extension ProtobufCBinaryData {
         self.init(len: bytes.count, data: UnsafeMutablePointer(mutating: bytes.start))
     }
 
-    /// The field's bytes, where they are.
+    /// The field's bytes, without a copy.
     @inlinable @inline(__always)
     public var view: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: data, count: len) }
 }

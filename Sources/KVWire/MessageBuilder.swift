@@ -1,8 +1,8 @@
 internal import CKeyValueProto
 package import CProtobufC
 
-/// The memory behind one outgoing C message: what its pointers point at lives as long as this. For gRPC's own
-/// messages, which have no Swift values.
+/// Owns the memory that one outgoing C message points to. It is used for gRPC's standard messages, which have no
+/// generated Swift types.
 package final class MessageBuilder {
     /// Small parts share a block of this size.
     private static let blockBytes = 1000
@@ -23,7 +23,7 @@ package final class MessageBuilder {
         return message
     }
 
-    /// A NUL-terminated copy; what follows a NUL in `string` is left out.
+    /// Copies a string as a C string, dropping any text after an embedded NUL.
     package func text(_ string: String) -> UnsafeMutablePointer<CChar> {
         let utf8 = Array(string.utf8.prefix { $0 != 0 })
         let copy = allocate(CChar.self, count: utf8.count + 1)

@@ -1,15 +1,15 @@
 package import KVCore
 
-// What the generated messages have beside their fields.
+// Hand-written additions to the generated message types.
 
 extension View {
-    /// What a request names in place of a view's number.
+    /// Special values of a request's `view` field, which otherwise holds the number of the shard's replica list.
     package enum Number {
         /// The request was not routed by a view. Any node of the shard answers or forwards it.
         package static let none: UInt64 = 0
         /// The sender does not know the view and asks to be told. No view has this number.
         package static let unknown: UInt64 = 1
-        /// The least that a view has.
+        /// The lowest number that a real view can have.
         package static let first: UInt64 = 2
     }
 }
@@ -82,7 +82,7 @@ extension WriteCondition {
 }
 
 extension MutationResponse {
-    /// The usual answer has no field, and so no bytes.
+    /// Encodes the response. Most write responses have no field set, so they skip protobuf-c and take no bytes.
     package func encode(to bytes: UnsafeMutableRawPointer) -> Int { self == Self() ? 0 : pack(to: bytes) }
 
     package init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError) {

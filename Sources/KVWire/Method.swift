@@ -1,9 +1,9 @@
-/// A method's number in a frame. The .proto files have it in a comment behind the method.
+/// A method's number in a frame. The .proto files give it in a comment after the method.
 public struct Method: Sendable, Hashable, RawRepresentable {
-    /// As in a frame's header.
+    /// The number that appears in a frame's header.
     public var rawValue: UInt16
 
-    /// Any number; only those of `all` are known.
+    /// Wraps any number, including one that is not a known method in `all`.
     @inlinable
     public init(rawValue: UInt16) { self.rawValue = rawValue }
 
@@ -11,8 +11,8 @@ public struct Method: Sendable, Hashable, RawRepresentable {
     @inlinable
     public static func == (left: Method, right: Method) -> Bool { left.rawValue == right.rawValue }
 
-    /// Its requests are answered in batches as they come. The others may take long: their answers take turns, a step at
-    /// a time.
+    /// Whether requests of this method are cheap enough to be answered in batches as they arrive. Other requests are
+    /// answered in small steps, taking turns with each other.
     @inlinable package var isShort: Bool { rawValue <= Method.delete.rawValue || !mayTakeLong }
 
     @usableFromInline var mayTakeLong: Bool {

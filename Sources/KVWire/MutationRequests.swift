@@ -5,17 +5,18 @@ public import KVCore
 package protocol MutationRequest: RequestMessage where Response == MutationResponse {
     /// The key by which the request is routed.
     var key: [UInt8] { get }
-    /// The number of the view by which the primary was found; 0 = any replica takes the request there.
+    /// The number of the view (the shard's replica list) by which the sender chose the primary. With 0, any replica
+    /// forwards the request to the primary.
     var view: UInt64 { get set }
-    /// The same in every attempt, so that the write takes effect once.
+    /// The write's id. Every retry carries the same id, so that the write takes effect once.
     var call: CallID { get set }
-    /// What an application sends in the place of `call`.
+    /// The textual id that applications send instead of `call`.
     var requestID: String { get }
     var durability: DurabilityLevel { get set }
 }
 
 extension MutationRequest {
-    /// The id that its caller has given it, in either form; `none` if it has no valid one.
+    /// The id that the caller set in `requestID` or `call`, or `.none` if the request has no valid id.
     package var callerID: CallID { requestID.isEmpty ? call : CallID(requestID: requestID) ?? .none }
 }
 
@@ -26,12 +27,12 @@ extension TouchRequest: MutationRequest {}
 extension LockRequest: MutationRequest {}
 
 extension RunRequest: MutationRequest {
-    /// The hash tag that all its records begin with.
+    /// The routing key: the hash tag that starts the keys of all records in the request's Redis partition.
     package var key: [UInt8] { RedisPartition(database: database, number: partition)?.tag ?? [] }
 }
 
 extension TransactRequest: MutationRequest {
-    /// The first key; empty = the transaction has none.
+    /// The transaction's first key, which routes it. It is empty if the transaction has no keys.
     package var key: [UInt8] { checks.first?.key ?? (then.first ?? otherwise.first)?.key ?? [] }
 
     /// The keys of the checks, then those of the operations.
@@ -39,7 +40,7 @@ extension TransactRequest: MutationRequest {
 }
 
 extension TransactRequest.Operation {
-    /// Empty = the operation has no request that this version knows.
+    /// The operation's key. It is empty if this release does not know the kind of operation.
     package var key: [UInt8] {
         switch request {
         case .get(let get): get.key
@@ -85,7 +86,7 @@ extension WrappedSetRequest {
     package init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError) { self.init(try SetRequest(decoding: bytes)) }
 }
 
-/// The replicating client sends it to all replicas of a view at once.
+/// A Set that the replicating client sends directly to all replicas of a shard in parallel.
 package struct ReplicateSetRequest: WrappedSetRequest, Hashable {
     package typealias Response = ReplicateSetResponse
     package static var method: Method { .replicateSet }
@@ -95,7 +96,7 @@ package struct ReplicateSetRequest: WrappedSetRequest, Hashable {
     package init(_ set: SetRequest) { self.set = set }
 }
 
-/// A witness passes a replicated Set to the primary.
+/// A Set that a replica received directly from a replicating client, and now forwards to the primary.
 package struct PassOnRequest: WrappedSetRequest, Hashable {
     package typealias Response = MutationResponse
     package static var method: Method { .passOn }

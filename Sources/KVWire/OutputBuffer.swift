@@ -4,11 +4,13 @@
     internal import Darwin
 #endif
 
-/// Bytes on their way out: a growing run of raw memory that encoders write into directly.
+/// A growable buffer of outgoing bytes that encoders write into directly.
 ///
-/// Use: `reserve` room for the most that may come, write, `commit` what was written. Owned by one thread.
+/// Call `reserve` with the maximum size, write the bytes, and then `commit` the actual size. Only one thread may use
+/// it.
 public final class OutputBuffer {
-    /// Lives in raw memory: properties of a class are guarded by checks at run time, which show in every response.
+    /// The state is kept in raw memory, because Swift's run-time exclusivity checks on class properties would slow down
+    /// every response.
     @usableFromInline
     struct State {
         @usableFromInline var base: UnsafeMutableRawPointer
@@ -37,15 +39,15 @@ public final class OutputBuffer {
         state.deallocate()
     }
 
-    /// The bytes written so far.
+    /// The number of bytes written so far.
     @inlinable public var count: Int { state.pointee.count }
-    /// The memory that it holds, in bytes.
+    /// The size of the allocated memory, in bytes.
     @inlinable public var capacity: Int { state.pointee.capacity }
-    /// Where they begin.
+    /// The address of the buffer's first byte.
     @inlinable public var base: UnsafeMutableRawPointer { state.pointee.base }
     @inlinable package var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: base, count: count) }
 
-    /// Where to write up to `byteCount` bytes. The pointer holds until the next `reserve`.
+    /// Returns space for up to `byteCount` more bytes. The pointer is valid until the next `reserve`.
     @inlinable
     package func reserve(_ byteCount: Int) -> UnsafeMutableRawPointer {
         if capacity - count < byteCount { grow(to: count + byteCount) }
@@ -64,7 +66,7 @@ public final class OutputBuffer {
         commit(bytes.count)
     }
 
-    /// Takes back what was written after `count` was read.
+    /// Discards all bytes after the first `count`.
     package func truncate(to count: Int) {
         assert(count <= self.count)
         state.pointee.count = count
@@ -78,7 +80,7 @@ public final class OutputBuffer {
         if capacity > 8 * initialCapacity { shrink() }
     }
 
-    /// Gives its memory away, which is to be ended by `free`, and begins anew.
+    /// Hands the buffer's memory to the caller, who must `free` it, and resets the buffer to empty.
     package func takeMemory() -> UnsafeMutableRawBufferPointer {
         defer { state.pointee = State(capacity: initialCapacity) }
         return UnsafeMutableRawBufferPointer(start: base, count: capacity)
@@ -90,7 +92,7 @@ public final class OutputBuffer {
     @usableFromInline
     func grow(to needed: Int) {
         let newCapacity = max(needed, min(2 * capacity, capacity + (16 << 20)))
-        // Large memory is moved by the system, without a copy.
+        // For large blocks, realloc remaps the pages instead of copying them.
         guard let newBase = realloc(base, newCapacity) else { fatalError("out of memory for \(newCapacity) bytes") }
         state.pointee.base = newBase
         state.pointee.capacity = newCapacity

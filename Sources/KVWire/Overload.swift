@@ -1,11 +1,11 @@
 package import Synchronization
 
-/// The answer to a shed request. Its bytes are made once, and the request is not decoded.
+/// Rejects requests during load shedding. The error is encoded only once, and the request is never decoded.
 package enum Overload {
     /// How many requests this process has shed.
     package static let count = Atomic<Int>(0)
 
-    /// Long enough for what waits to be answered.
+    /// The retry delay suggested to clients. It gives the server time to work off its queue.
     private static let retryAfterMilliseconds: UInt16 = 20
 
     package static let error = RPCError(

@@ -1,11 +1,11 @@
-/// What a server answers, or a connection reports, in place of a response.
+/// The failure of a request, as returned by a server or reported by the connection.
 package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
     package var code: StatusCode
     package var reason: Reason
     package var message: String
-    /// Wait this long before trying again; 0 = the server says nothing about it.
+    /// How long to wait before a retry, or 0 if the server gave no advice.
     package var retryAfterMilliseconds: UInt16
-    /// The server's clock when it answered; 0 = unknown.
+    /// The server's clock when it answered, or 0 if it is unknown.
     package var serverTimeMilliseconds: UInt64
     /// The shard's owners as the server knows them.
     package var view: View?

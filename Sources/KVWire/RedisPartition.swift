@@ -1,4 +1,5 @@
-/// The part of a Redis database that one Run can reach. All its records begin with one hash tag, so they share a shard.
+/// The part of a Redis database that one Run request (a batch of commands) can reach. All its records begin with one
+/// hash tag, so they share a shard.
 ///
 /// An ordinary database is one partition, `{db3}`. A sharded database has one for each hash slot, such as `{db3.1207}`,
 /// and keeps only its scripts under `{db3}`.

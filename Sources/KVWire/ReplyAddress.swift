@@ -1,12 +1,12 @@
 package import KVCore
 
-/// Learns how late answers turn out.
+/// Is told the status of each deferred response, for metrics.
 package protocol ReplyObserver: Sendable {
-    /// - Parameter start: as the request's address has it.
+    /// - Parameter start: the time at which the request began, from `ReplyAddress.observer`.
     func replied(to method: Method, code: StatusCode, since start: StopwatchTime)
 }
 
-/// Where the answer to a request goes that is not ready when its batch is over.
+/// The destination of a deferred response: one that is sent after the request's batch has been handled.
 package struct ReplyAddress: Sendable {
     private let answers: any LateAnswers
     private let connection: UInt64
@@ -20,7 +20,7 @@ package struct ReplyAddress: Sendable {
         self.requestID = requestID
     }
 
-    /// Sends the answer; once.
+    /// Sends the response. Call it at most once for a request.
     package func send(_ message: some Message) {
         send(code: 0, auxiliary: 0, maxBytes: message.maxEncodedBytes, message.encode)
     }

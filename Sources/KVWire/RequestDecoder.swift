@@ -1,11 +1,13 @@
 package import CKeyValueProto
 internal import CProtobufC
 
-/// Unpacks the requests of one batch at a time into an arena. They hold until the next `reset`. Owned by one thread.
+/// Unpacks the requests of one batch at a time into an arena. They stay valid until the next `reset`. Owned by one
+/// thread.
 ///
 /// Each call returns nil if the payload is not such a request, or if there is no room (`isFull`).
 package final class RequestDecoder {
-    /// All three are in raw memory, where protobuf-c finds them and no check guards them at run time.
+    /// The block, the arena and the allocator live in raw memory, which gives protobuf-c stable addresses and avoids
+    /// Swift's run-time exclusivity checks.
     private let block = UnsafeMutablePointer<UnsafeMutableRawBufferPointer>.allocate(capacity: 1)
     private let arena = UnsafeMutablePointer<Arena>.allocate(capacity: 1)
     private let allocator = UnsafeMutablePointer<ProtobufCAllocator>.allocate(capacity: 1)
@@ -28,23 +30,23 @@ package final class RequestDecoder {
     /// Starts a batch whose first payload has this many bytes. That request has room, unless it is a flood of tiny
     /// fields: then it counts as malformed.
     package func reset(firstPayloadBytes: Int) {
-        // Beside the bytes, protobuf-c notes each field, and makes a struct for each view of a Store.
+        // Allow for overhead: protobuf-c keeps a record of each field, and allocates a struct for each nested message.
         let wanted = max(usualBytes, firstPayloadBytes + min(2 * firstPayloadBytes, 4 << 20) + (64 << 10))
         let capacity = block.pointee.count
-        // Memory that only an unusually large request needed goes back.
+        // Grow the block if necessary, or shrink it after an unusually large request.
         if wanted > capacity || (capacity > 16 * usualBytes && capacity > 2 * wanted) { resize(to: wanted) }
         arena.pointee = Arena(block: block.pointee)
     }
 
-    /// The last call failed for want of room, not for its content: start a new batch with that request. If it was the
-    /// first of a batch already, it is malformed.
+    /// Whether the last unpack failed because the arena was full. If so, start a new batch with that request. A request
+    /// that does not fit even as the first of a batch counts as malformed.
     package var isFull: Bool { arena.pointee.isOverflown }
 
     package func get(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__GetRequest>? {
         kv__get_request__unpack(allocator, payload.count, payload.start)
     }
 
-    /// Also for ReplicateSet and PassOn.
+    /// Unpacks a SetRequest, which is the payload of Set, ReplicateSet and PassOn.
     package func set(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__SetRequest>? {
         kv__set_request__unpack(allocator, payload.count, payload.start)
     }

@@ -1,14 +1,16 @@
 package import KVCore
 
-/// One request as it came off the wire. `payload` points into the connection's input and holds for the call.
+/// One request as it came off the wire. `payload` points into the connection's input and is valid only during the
+/// handler's call.
 public struct RequestFrame {
     package var method: Method
-    /// Its caller knows no shards and no views, so the node finds the shard's replicas and waits through failovers.
+    /// Whether the caller leaves routing to the node, which then finds the shard's replicas and retries through
+    /// failovers.
     package var isRouted = false
     package var requestID: UInt32
-    /// How long the caller waits, in milliseconds; 0 = it did not say.
+    /// How long the caller will wait, in milliseconds, or 0 if it set no timeout.
     package var timeoutMilliseconds: UInt32
-    // With these two it takes 32 bytes, so that a whole batch fits on the stack.
+    // Storing the payload as a 32-bit count and a pointer keeps this struct at 32 bytes, so a batch fits on the stack.
     @usableFromInline let payloadCount: UInt32
     @usableFromInline let payloadStart: UnsafeRawPointer?
     /// The connection's number, for an answer that comes later.
@@ -44,10 +46,10 @@ public struct RequestFrame {
         isRouted = header.flags & FrameFlags.routed != 0
     }
 
-    /// Whether the request has a timeout of at most this value. A Store and a proof of identity are never shed,
-    /// because the later requests of their connection need them.
+    /// Whether the request has a timeout of at most this value, and so may be shed under overload. Replication (Store)
+    /// and authentication requests are never shed, because later requests on their connection depend on them.
     package func hasTimeoutNoLonger(than limitMilliseconds: UInt32) -> Bool {
-        // Without a timeout it is 0: such a caller waits for ever.
+        // A timeout of 0 means no timeout. The subtraction wraps it around, so that such a request is never shed.
         timeoutMilliseconds &- 1 < limitMilliseconds && method != .store && method != .authenticate
             && method != .introduce
     }
@@ -87,21 +89,21 @@ extension LateAnswers {
 /// The service behind a connection. It answers batches of requests on the thread that read them, or later through
 /// `LateAnswers`. One handler belongs to one thread.
 package protocol RequestHandler: AnyObject, SendableMetatype {
-    /// Begins a pass of the loop. The requests that follow were all waiting at the same time.
+    /// Called at the start of each pass (iteration) of the event loop. The requests that follow were all waiting at the
+    /// same time.
     func beginPass()
 
     /// The next requests have waited unusually long, up to this time, because the loop had other work.
     func loopWasBusy(milliseconds: UInt64)
 
-    /// The loop has handled all events of this pass, and all answers of other nodes. It now writes the late answers
-    /// and the requests to other nodes, and then waits.
-    /// - Returns: in how many milliseconds at the latest the handler wants the next pass; 0 = at once.
+    /// The loop has handled all events of this pass, and all answers of other nodes. It now writes the late answers and
+    /// the requests to other nodes, and then waits.
+    /// - Returns: the longest time that the loop may sleep before its next pass, in milliseconds.
     func endPass(now: MonotonicTime) -> Int
 
-    /// Answers `requests` in order, each with one RESPONSE frame appended to `output` unless its answer comes later,
-    /// and returns how many: at least one; fewer than all when `output` holds `outputLimit` bytes or more, or the
-    /// handler's own memory is full.
-    /// - Parameter now: milliseconds since 1970.
+    /// Handles `requests` in order, and appends a RESPONSE frame to `output` for each one that is not answered later.
+    /// - Returns: the number of requests handled, at least one. The handler stops early when `output` reaches
+    ///   `outputLimit` bytes, or when its own memory is full.
     func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
         now: MonotonicTime,
@@ -109,19 +111,20 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
         output: OutputBuffer
     ) -> Int
 
-    /// How many requests it has taken whose answers come through `LateAnswers`, in all.
+    /// The total number of requests so far whose responses were deferred to `LateAnswers`.
     var lateCount: Int { get }
 
-    /// The stored bytes that the late answers of the last batch hold or wait for. They count as output does,
-    /// because a small request may stand for a large value.
+    /// The size of the stored values that the last batch's deferred responses hold or wait for. It counts against the
+    /// output limit, because a small request may return a large value.
     var lateBytes: Int { get }
 
-    /// Begins to answer a request that may take long. The payload holds for the call.
-    /// - Returns: what writes the RESPONSE; nil = it is in `output`, or `lateCount` has risen and it comes late.
+    /// Starts to answer a request that may take long. The payload is valid only during this call.
+    /// - Returns: an object that writes the response in steps. It is nil if the response is already in `output`, or was
+    ///   deferred, in which case `lateCount` has risen.
     func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)?
 
-    /// Answers `requests` in order, each of which came alone on a connection of its own. `answered` is called behind
-    /// each with its index and its `lateBytes`, and takes its RESPONSE frame out of `output`.
+    /// Answers `requests` in order, each of which came alone on a connection of its own. `answered` is called after
+    /// each request with its index and its `lateBytes`, and takes its RESPONSE frame out of `output`.
     func handleEach(
         _ requests: UnsafeBufferPointer<RequestFrame>,
         now: MonotonicTime,
@@ -129,43 +132,43 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
         answered: (_ index: Int, _ lateBytes: Int) -> Void
     )
 
-    /// What a new connection is told.
+    /// Returns the HELLO message for a new connection.
     func hello(connection: UInt64, now: MonotonicTime) -> Hello
 
-    /// A connection begins.
-    /// - Parameter host: the numeric address of its other side.
+    /// Called when a connection is accepted.
+    /// - Parameter host: the numeric address of the peer.
     func accepted(connection: UInt64, from host: String)
     /// The other side of a connection has proved a certificate with these DNS names.
     func identified(connection: UInt64, names: [String])
     /// Another server, or an operator, has proved on this connection that it belongs to the cluster.
     func isMember(connection: UInt64) -> Bool
-    /// The server wants a token or a certificate, and this connection has shown none that counts.
+    /// Whether the server requires a token or a certificate, and this connection has not presented a valid one.
     func isAnonymous(connection: UInt64) -> Bool
     /// Changes when a connection may have become anonymous again.
     var accessRevision: UInt64 { get }
-    /// For ports whose calls each bring their own token. Nil = the server wants none.
+    /// The authenticator for ports whose calls each carry a token, or nil if the server requires no authentication.
     var authenticator: (any Authenticator)? { get }
 
     /// The caller has given up a request. A Watch or a Lock that waits is answered at once.
     func cancel(_ requestID: UInt32, of connection: UInt64)
-    /// The client has closed its side of a connection, and answers are still due. None of them waits any longer.
+    /// Called when a client half-closes its connection with responses outstanding. Its Watches and Locks stop waiting.
     func stoppedSending(connection: UInt64)
-    /// The server sends its clients away. From now on, no Watch and no Lock waits.
+    /// Called when the server starts draining before a shutdown. From then on, no Watch or Lock waits.
     func beginDraining()
 
     /// A connection is gone, and its number is not used again.
     func ended(connection: UInt64)
 
-    /// Does one short slice (well under a millisecond) of the thread's background work; returns in how many
-    /// milliseconds it wants to be called again (0 = as soon as the thread has nothing else to do, or a millisecond
-    /// passed).
+    /// Does one slice of the thread's background work, lasting well under a millisecond.
+    /// - Returns: the delay until the next call, in milliseconds. With 0, the next call comes as soon as the thread is
+    ///   idle, or after one millisecond.
     func maintain(now: MonotonicTime) -> Int
 }
 
 /// An answer that is written in steps of a fraction of a millisecond. Between two steps its thread serves others.
 package protocol LongAnswer: AnyObject {
-    /// Appends a part of the RESPONSE to `output`, which holds the earlier ones. True = that was the last part.
-    /// If `output` is empty then, `lateCount` has risen and the answer comes late.
+    /// Appends the next part of the response to `output`, and returns true after the last part. If `output` is empty at
+    /// that point, the response was deferred and `lateCount` has risen.
     func step(now: MonotonicTime, output: OutputBuffer) -> Bool
 }
 
@@ -207,7 +210,7 @@ extension RequestHandler {
     }
 }
 
-/// One request to a named node, as the cluster's own parts meet the transport.
+/// The transport through which the cluster's components send a request to a node by its name.
 package protocol RequestSender: Sendable {
     /// Sends `request` and waits for the answer, for `timeoutMilliseconds` at the most (then: DEADLINE_EXCEEDED).
     /// Throws UNAVAILABLE when the node can't be reached, or the connection ends before the answer.
@@ -217,8 +220,8 @@ package protocol RequestSender: Sendable {
         timeoutMilliseconds: UInt32
     ) async throws(RPCError) -> Request.Response
 
-    /// `send` without a task that waits. `completion` is called once, on any thread, perhaps before this returns.
-    /// - Returns: what cancels the request; it does nothing once the request has ended.
+    /// The callback form of `send`. `completion` is called once, on any thread, perhaps before this returns.
+    /// - Returns: a function that cancels the request; it does nothing once the request has ended.
     func start<Request: RequestMessage>(
         _ request: Request,
         to node: String,
@@ -237,7 +240,7 @@ extension RequestSender {
         startInTask(request, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
     }
 
-    /// `start` by a task that waits all the same.
+    /// Implements `start` by awaiting `send` in a new task.
     package func startInTask<Request: RequestMessage>(
         _ request: Request,
         to node: String,

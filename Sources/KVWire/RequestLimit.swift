@@ -1,7 +1,7 @@
 import Synchronization
 
 /// The largest payload that a server takes from a client, in bytes. All connections share it, and it may change while
-/// they last.
+/// they are open.
 package final class RequestLimit: Sendable {
     private let storage: Atomic<Int>
 

@@ -2,14 +2,14 @@ internal import CKeyValueProto
 internal import CProtobufC
 package import KVCore
 
-/// Puts RESPONSE frames into a connection's output: a header, and behind it what protobuf-c packs. Owned by one thread.
+/// Writes RESPONSE frames, each a header and a protobuf payload, into a connection's output. Owned by one thread.
 package final class ResponseFrames {
-    /// The load for the next response's header: the number of responses so far in this pass.
+    /// The load for the next response's header: the number of responses so far in this pass of the event loop.
     @exclusivity(unchecked) package var load: UInt16 = 0
 
     package init() {}
 
-    /// For the header of a response that is written now.
+    /// Returns the load figure for the next response's header, and counts that response.
     package func takeLoad() -> UInt16 {
         defer { if load != .max { load += 1 } }
         return load
@@ -55,8 +55,8 @@ package final class ResponseFrames {
         endFrame(requestID, from: start, in: output)
     }
 
-    /// Begins a RESPONSE whose payload is appended in parts: messages whose fields, one after the other, make up the
-    /// whole.
+    /// Begins a RESPONSE whose payload is appended in parts. Protobuf decodes concatenated messages as one merged
+    /// message.
     package func beginFrame(in output: OutputBuffer) {
         _ = output.reserve(FrameHeader.byteCount)
         output.commit(FrameHeader.byteCount)

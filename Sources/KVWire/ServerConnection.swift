@@ -17,12 +17,12 @@ package struct ServerConnection: ~Copyable {
     package struct Progress {
         /// How many bytes of the input were consumed. The caller keeps the rest, and passes it again with more.
         package var consumed: Int
-        /// How many bytes the incomplete frame at the rest's start needs in all; 0 = the rest holds whole frames
-        /// (`output` reached its limit first).
+        /// The total size of the incomplete frame at the start of the remaining input. It is 0 if processing stopped
+        /// for another reason, such as the output limit.
         package var bytesNeeded: Int
         /// Send what `output` holds, then close.
         package var closes: Bool
-        /// The rest begins with a request that is not short: it waits for its turn, see `begin`.
+        /// The remaining input starts with a long-running request. The caller passes it to `begin` when its turn comes.
         package var awaitsTurn = false
     }
 
@@ -33,18 +33,20 @@ package struct ServerConnection: ~Copyable {
     /// A payload longer than this is not worth skipping: the connection ends.
     private static let longestSkip = 1 << 30
 
-    /// Requests with a timeout up to this value, in milliseconds, are shed. 0 = none, `UInt32.max` = all that have a
-    /// timeout. The owner sets it.
+    /// Requests with a timeout up to this many milliseconds are shed. The event loop sets it: 0 sheds nothing, and
+    /// `UInt32.max` sheds all requests that have a timeout.
     package var refusedTimeout: UInt32 = 0
-    /// Requests whose answers come later. The owner takes off those that have come.
+    /// The number of deferred responses that are still due. The event loop decrements it as they arrive.
     package var owedCount = 0
-    /// `RequestHandler.lateBytes` of its batches, until the owner has booked them.
+    /// The sum of `RequestHandler.lateBytes` over this connection's batches that the event loop has not yet accounted
+    /// for.
     package var lateBytes = 0
-    /// Among all connections of the server.
+    /// Identifies this connection among all connections of the server.
     package let number: UInt64
     private var phase = Phase.preface
     private let limit: RequestLimit
-    /// It rises to the connection's limit with the first larger request of a client that is not anonymous.
+    /// The current payload limit. It starts small, and rises to the full limit when an authenticated client first sends
+    /// a larger request.
     private var maxPayloadBytes: Int
 
     package init(limit: RequestLimit, number: UInt64 = 0) {
@@ -53,7 +55,7 @@ package struct ServerConnection: ~Copyable {
         self.number = number
     }
 
-    /// With limits that never change.
+    /// Creates a connection whose size limits never change.
     package init(limits: Limits, number: UInt64 = 0) {
         self.init(limit: RequestLimit(bytes: limits.maxPayloadBytes), number: number)
     }
@@ -63,7 +65,7 @@ package struct ServerConnection: ~Copyable {
         if case .preface = phase { false } else { true }
     }
 
-    /// The short request that `input` holds, if it holds that and nothing else.
+    /// Returns the request in `input`, if the input is exactly one complete request of a short-running method.
     package func loneRequest(_ input: UnsafeRawBufferPointer) -> RequestFrame? {
         guard case .open = phase,
             case .frame(let header, let payload) = FrameParser.next(input, maxPayloadBytes: maxPayloadBytes),
@@ -142,7 +144,7 @@ package struct ServerConnection: ~Copyable {
         /// How many bytes of the input were consumed.
         package var consumed: Int
         package var method: Method
-        /// What is left to do; nil = nothing.
+        /// Writes the rest of the response. It is nil if nothing is left to write.
         package var rest: (any LongAnswer)?
     }
 
@@ -190,8 +192,8 @@ package struct ServerConnection: ~Copyable {
         output.commit(FrameHeader.byteCount + packed)
     }
 
-    /// One batch of requests, and the frames of other types before it. Of a batch those are left out whose CANCEL
-    /// follows them in the input before a frame of another type. `bytesNeeded` 0 = call again.
+    /// Handles one batch of requests, or one frame of another type. A request is dropped if its CANCEL is in the same
+    /// batch. If the result's `bytesNeeded` is 0, the caller should call again.
     private mutating func handleFrames(
         _ input: UnsafeRawBufferPointer,
         handler: some RequestHandler,
@@ -278,7 +280,8 @@ package struct ServerConnection: ~Copyable {
         }
     }
 
-    /// Another node may have heard of a raised limit before this one, or send a value that is older than a lowered one.
+    /// Returns the connection's payload limit. Other nodes get the maximum, because they may learn of a raised limit
+    /// before this node, or send a value that was stored before the limit was lowered.
     @inline(never)
     private func limitBytes(_ handler: some RequestHandler) -> Int {
         handler.isMember(connection: number) ? Limits.largestPayloadBytes : limit.bytes
@@ -332,7 +335,8 @@ package struct ServerConnection: ~Copyable {
         case .hello, .response:
             refuse("frame type \(header.type) is only sent by servers", now: now, output: output)
             return false
-        // The handler has heard of a CANCEL; the rest are notices, or of a later version.
+        // A CANCEL was already passed to the handler. The other types need no reply, or belong to a later protocol
+        // version.
         case .cancel, .ping, .goAway, nil: break
         }
         return true
@@ -352,7 +356,7 @@ package struct ServerConnection: ~Copyable {
 }
 
 extension UnsafeRawBufferPointer {
-    /// The bytes from `offset` on, which is not behind the end.
+    /// Returns the bytes from `offset` on. The offset must not exceed `count`.
     @inline(__always)
     fileprivate func rest(behind offset: Int) -> UnsafeRawBufferPointer {
         assert(offset <= count)

@@ -42,14 +42,15 @@ package enum StatusCode: UInt8, Sendable, CaseIterable {
     }
 }
 
-/// Why, where the status code alone does not tell a client what to do. Each goes with one code.
+/// Refines a status code where the code alone does not tell a client what to do.
 package enum Reason: UInt8, Sendable, CaseIterable {
     case none = 0
-    /// ABORTED: the request was routed by another view of the shard; retry by the view in the error.
+    /// ABORTED: the request was routed by a different view (replica list) of the shard. Retry with the view in the
+    /// error.
     case wrongView = 1
-    /// UNAVAILABLE: this node can't answer for the shard now; ask another one, or again after retry-after.
+    /// UNAVAILABLE: this node cannot serve the shard now. Try another node, or retry after the suggested delay.
     case notReady = 2
-    /// FAILED_PRECONDITION: the shard does not have the call, and does not take one with this number or this beginning.
+    /// FAILED_PRECONDITION: the shard has no record of this call, and its number or start time is too old to accept.
     /// For a request id the code is UNKNOWN, because the shard may have executed and forgotten it.
     case tooOld = 3
     /// UNKNOWN or UNAVAILABLE: a write that may or may not have happened.
@@ -62,7 +63,7 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case draining = 9
     /// RESOURCE_EXHAUSTED: a frame, or what would be its answer, is larger than the server's limit.
     case tooLarge = 10
-    /// RESOURCE_EXHAUSTED: the server sheds load; again after retry-after.
+    /// RESOURCE_EXHAUSTED: the server is shedding load. Retry after the suggested delay.
     case overloaded = 11
     /// FAILED_PRECONDITION: the page token is from an earlier process of the server; begin again.
     case stalePage = 12
