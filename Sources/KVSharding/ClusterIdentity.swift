@@ -1,10 +1,10 @@
-/// What the first node of a cluster writes once: the registry's key `cluster`.
+/// The fixed properties of a cluster. Its first node writes them once, under the registry key `cluster`.
 package struct ClusterIdentity: Sendable, Hashable {
-    /// Random.
+    /// A random identifier of the cluster.
     package var name: String
     package var shardCount: Int
     package var hashTags: Bool
-    /// What servers prove their membership with, as hexadecimal digits.
+    /// The shared secret with which servers authenticate each other, in hexadecimal.
     package var secret: String
     package var unknownFields = UnknownFields()
 

@@ -1,6 +1,6 @@
 package import KVCore
 
-/// What all replicas must agree on: the durability level and the size limits. The registry has it under `key`.
+/// The cluster-wide durability level and size limits. The registry has it under `key`.
 ///
 /// The value also records what each node can do. A node's start and a change of the settings both replace this one
 /// value by compare-and-set, so neither can overlook the other.
@@ -21,13 +21,13 @@ package struct ClusterSettings: Sendable, Hashable {
 
     package static let key = "settings"
 
-    /// The level of writes that name none.
+    /// The durability level of writes that do not specify one.
     package private(set) var durability: Durability
     /// The limits of new writes.
     package private(set) var limits: Limits
     /// The greatest limits that the cluster has ever had. No stored key or value exceeds them.
     package private(set) var storedLimits: Limits
-    /// As of each node's last start, ordered by name.
+    /// The capacity that each node reported at its last start, ordered by node name.
     package private(set) var nodes: [NodeCapacity] = []
     package var unknownFields = UnknownFields()
 
@@ -53,7 +53,7 @@ package struct ClusterSettings: Sendable, Hashable {
         return next
     }
 
-    /// Why no cluster can have these settings; nil = it can.
+    /// The reason why these settings are invalid, or nil if they are valid.
     package var fault: String? {
         let (key, value, largest) = (limits.maxKeyBytes, limits.maxValueBytes, Limits.largestPayloadBytes)
         if key < 1 { return "--max-key-bytes must be above 0" }
@@ -63,7 +63,7 @@ package struct ClusterSettings: Sendable, Hashable {
             + "(limit \(SettingsChange.text(bytes: largest)))"
     }
 
-    /// Why a node cannot meet these settings, and what it needs; nil = it can.
+    /// Explains why a node cannot meet these settings and how to fix that. Returns nil if the node can meet them.
     package func objection(to capacity: NodeCapacity) -> String? {
         if durability > .memory, !capacity.hasDisk {
             return "the durability level \(durability) needs a disk, and \(capacity.node) has none: "
@@ -76,11 +76,11 @@ package struct ClusterSettings: Sendable, Hashable {
     }
 }
 
-/// What a node's options let it do.
+/// The resources of a node that determine which cluster settings it can support.
 package struct NodeCapacity: Sendable, Hashable {
     package let node: String
     package let hasDisk: Bool
-    /// The largest request that it has memory to receive and to store.
+    /// The size of the largest request that the node has enough memory to receive and store.
     package let requestBytes: Int
     package var unknownFields = UnknownFields()
 
@@ -91,9 +91,9 @@ package struct NodeCapacity: Sendable, Hashable {
     }
 }
 
-/// The settings that a command line names; nil = it does not name this one.
+/// The settings given on a command line. A nil field leaves its setting unchanged.
 package struct SettingsChange: Sendable, Hashable {
-    /// Where the registry has the choices of `shardkv init`, for the cluster's first server.
+    /// The registry key under which `shardkv init` leaves its settings for the server that bootstraps the cluster.
     package static let initialKey = "initial-settings"
 
     package var durability: ClusterSettings.Durability?
@@ -107,7 +107,7 @@ package struct SettingsChange: Sendable, Hashable {
         self.maxValueBytes = maxValueBytes
     }
 
-    /// Names every setting.
+    /// Creates a change that sets every field to its value in `settings`.
     package init(to settings: ClusterSettings) {
         let limits = settings.limits
         self.init(durability: settings.durability, maxKeyBytes: limits.maxKeyBytes, maxValueBytes: limits.maxValueBytes)
@@ -115,7 +115,7 @@ package struct SettingsChange: Sendable, Hashable {
 
     package var isEmpty: Bool { durability == nil && maxKeyBytes == nil && maxValueBytes == nil }
 
-    /// The part that would change `settings`.
+    /// Returns only the fields of this change that differ from `settings`.
     package func differing(from settings: ClusterSettings) -> SettingsChange {
         SettingsChange(
             durability: durability == settings.durability ? nil : durability,
@@ -124,7 +124,7 @@ package struct SettingsChange: Sendable, Hashable {
         )
     }
 
-    /// As a command line has it: `--durability logged --max-value-bytes 4MiB`.
+    /// The change as command-line options, such as `--durability logged --max-value-bytes 4MiB`.
     package var options: String {
         let options = [
             durability.map { "--durability \($0)" },

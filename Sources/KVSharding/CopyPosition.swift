@@ -1,11 +1,11 @@
 package import KVCore
 
-/// How far a copy of a shard reaches in the shard's stream.
+/// How far a copy of a shard has come in the shard's ordered stream of entries (writes).
 package struct CopyPosition: Sendable, Hashable {
-    /// The version of the copy's last entry; none = it has no entry, or its disk is damaged.
+    /// The version of the copy's last entry, or `.none` if the copy has no entry or its disk is damaged.
     package var version: Version
-    /// False = the copy is exactly the shard after that entry. True = it was catching up or is damaged, so it may
-    /// have some later records, and parts of transactions.
+    /// Whether the copy was catching up or is damaged, so that it may hold later records and partial transactions.
+    /// Otherwise the copy is exactly the state of the shard at `version`.
     package var isMixed: Bool
 
     package init(version: Version = .none, isMixed: Bool = false) {

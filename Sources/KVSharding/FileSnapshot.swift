@@ -18,7 +18,7 @@ extension ShardMap {
     }
 }
 
-/// A regular file's content, and what identifies that state of the file.
+/// The content of a regular file, with the metadata that identifies this revision of it.
 package struct FileSnapshot: Sendable {
     package typealias Identity = FileIdentity
 
@@ -27,12 +27,12 @@ package struct FileSnapshot: Sendable {
     package let content: [UInt8]
     package let identity: Identity
 
-    /// Never waits: a pipe or a device in the file's place is an error, not a read that hangs.
+    /// Reads the file. A pipe or a device is rejected, because reading it could block.
     package init(path: String) throws(ShardMapError) {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         guard descriptor >= 0 else { throw Self.unreadable(path) }
         defer { close(descriptor) }
-        // A file that changes under the read may come out mixed; it is read again, within reason.
+        // If the file changes while it is read, the content may be inconsistent. Try up to three times.
         var attempt = 0
         var (content, identity) = ([UInt8](), Identity?.none)
         repeat {
@@ -46,7 +46,7 @@ package struct FileSnapshot: Sendable {
         self.identity = identity!
     }
 
-    /// Nil = no regular file.
+    /// Returns the identity of an open file, or nil if it is not a regular file.
     private static func identity(descriptor: Int32) -> Identity? {
         var status = stat()
         guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { return nil }

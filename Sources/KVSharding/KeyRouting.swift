@@ -6,11 +6,11 @@ public import KVCore
     import Darwin
 #endif
 
-/// Which shard a key belongs to. It never changes in the life of a cluster.
+/// Maps keys to shards. The mapping never changes in the life of a cluster.
 public struct KeyRouting: Sendable, Hashable {
     /// How many shards the cluster has.
     public let shardCount: Int
-    /// A key's `{tag}` chooses its shard.
+    /// Whether a key that contains a `{tag}` is routed by that tag alone.
     public let hashTags: Bool
 
     /// - Parameter shardCount: at least 1.
@@ -19,7 +19,7 @@ public struct KeyRouting: Sendable, Hashable {
         self.hashTags = hashTags
     }
 
-    /// The bytes between a key's first `{` and the next `}`, as in Redis Cluster; nil = there are none.
+    /// The bytes between a key's first `{` and the next `}`, as in Redis Cluster, or nil if there are none.
     public static func tag(of key: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         guard let start = key.baseAddress, let open = memchr(start, Int32(UInt8(ascii: "{")), key.count) else {
             return nil
@@ -34,13 +34,13 @@ public struct KeyRouting: Sendable, Hashable {
         RoutingHash.fnv1(hashTags ? Self.tag(of: key) ?? key : key)
     }
 
-    /// 1…`shardCount`.
+    /// Returns the key's shard, from 1 to `shardCount`.
     @inlinable @inline(__always)
     public func shard(of key: UnsafeRawBufferPointer) -> Int {
         shard(of: key, fingerprint: RoutingHash.fingerprint(key))
     }
 
-    /// The same, for a caller that has the key's `RoutingHash.fingerprint`.
+    /// Returns the key's shard, reusing a `RoutingHash.fingerprint` that the caller has already computed.
     @inlinable @inline(__always)
     public func shard(of key: UnsafeRawBufferPointer, fingerprint: UInt64) -> Int {
         let tag = hashTags ? Self.tag(of: key) : nil

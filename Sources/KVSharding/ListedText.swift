@@ -1,5 +1,5 @@
 extension Collection<String> {
-    /// `n1, n2 and n3`.
+    /// The strings as an English list, such as `n1, n2 and n3`.
     package var listed: String {
         guard let last = Array(self).last, count > 1 else { return first ?? "" }
         return dropLast().joined(separator: ", ") + " and " + last
@@ -7,7 +7,7 @@ extension Collection<String> {
 }
 
 extension Collection<Int> {
-    /// `shard 1`, or `shards 1, 4`: how a line about shards begins, before a colon. Of many it names only the first.
+    /// The shard numbers as text for a message, such as `shard 1` or `shards 1, 4`. A long list is truncated.
     package var listedShards: String {
         let shards = sorted()
         let shown = shards.count > 9 ? shards.prefix(8) : shards[...]

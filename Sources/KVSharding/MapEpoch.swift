@@ -1,16 +1,16 @@
 /// Numbers the maps that a process follows, so that all processes agree which of two is newer.
 package enum MapEpoch {
-    /// How far a file's time may lie in the future before it stops counting.
+    /// A file's modification time is capped at this distance into the future.
     package static let maxAheadMilliseconds: UInt64 = 60_000
 
-    /// The greatest number of a map: what its file can say, and what fits a signed number everywhere.
+    /// The greatest epoch that a map file may declare. It fits a signed 64-bit integer.
     private static let greatest = UInt64(Int64.max)
 
-    /// The number of a map whose content is new: the one it gives itself, else its file's modification time, which
-    /// every process that reads the same file finds, but always above `current`, as long as there is a number above: a
-    /// result that is not means that no map can follow. Times in milliseconds since 1970.
+    /// Returns the epoch of a changed map. A declared epoch is used as it is. Otherwise the epoch is the file's
+    /// modification time, on which all readers of the file agree, raised above `current` if necessary. It never exceeds
+    /// `greatest`. Times are in milliseconds since 1970.
     ///
-    /// - Parameter current: the number of the map in force, nil at the start.
+    /// - Parameter current: the epoch of the map in force, or nil if there is no map yet.
     package static func number(
         declared: UInt64?,
         modifiedAtMilliseconds: UInt64,

@@ -11,7 +11,7 @@ package struct NodeAddress: Sendable, Hashable, CustomStringConvertible {
         self.port = port
     }
 
-    /// Reads what `description` gives; an IPv6 address must stand in brackets.
+    /// Parses `host:port`. An IPv6 address must be in brackets.
     package init?(parsing text: some StringProtocol) {
         guard let colon = text.lastIndex(of: ":"), let port = UInt16(text[text.index(after: colon)...]) else {
             return nil

@@ -1,11 +1,12 @@
-/// A node as it registered at its start: the registry's key `node/NAME`. The entry's revision is its incarnation.
+/// The record that a node writes under the registry key `node/NAME` at each start. The entry's revision serves as the
+/// node's incarnation, a number that grows with each restart.
 package struct NodeRegistration: Sendable, Hashable {
     package var address: NodeAddress
     package var process: UInt64
-    /// Nil = it names none.
+    /// The node's failure zone, or nil if it has not declared one.
     package var zone: String?
-    /// The id of its data directory, which is the number of the first process that used it. Nil = the node keeps its
-    /// records in memory only.
+    /// The id of the node's data directory, which is the number of the first process that used it. It is nil if the
+    /// node keeps its records in memory only.
     package var disk: UInt64?
     /// Where Redis clients reach the node; nil if it has no Redis port.
     package var redisAddress: NodeAddress?

@@ -60,7 +60,7 @@ package struct RegistryReader {
 package struct RegistryWriter {
     fileprivate var members: [String] = []
 
-    /// Nil leaves the field out.
+    /// Appends a field, unless its value is nil.
     package mutating func put(_ name: String, _ field: (some RegistryField)?) {
         if let field { members.append("\"\(name)\": \(field.fieldText)") }
     }

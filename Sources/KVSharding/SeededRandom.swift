@@ -1,4 +1,4 @@
-/// SplitMix64: random numbers that a seed repeats. For generated maps and tests, never for secrets.
+/// SplitMix64, a generator whose output is reproducible from its seed. For generated maps and tests, never for secrets.
 package struct SeededRandom: RandomNumberGenerator, Sendable {
     private var state: UInt64
 

@@ -12,9 +12,8 @@ extension ShardMap {
         self = try ShardMapReader.read(document)
     }
 
-    /// - Parameter members: the nodes of each shard, by its number; a shard that is not there has none.
-    ///
-    /// Takes the way of a file, so that the rules exist once.
+    /// Builds a map by passing it through the JSON reader, so that the validation rules exist in one place.
+    /// - Parameter members: the nodes of each shard, by shard number. A missing shard has no nodes.
     package init(
         epoch: UInt64? = nil,
         numShards: Int,
@@ -74,7 +73,7 @@ extension ShardMap {
         lines.isEmpty ? "  \"\(name)\": {}" : "  \"\(name)\": {\n\(lines.joined(separator: ",\n"))\n  }"
     }
 
-    /// 64 bits that are equal on all machines for maps of equal content, whatever their epoch.
+    /// A hash of the map's content, excluding the epoch. It is the same on all machines.
     package var fingerprint: UInt64 {
         var hash = StableHash()
         let content = ShardMap(

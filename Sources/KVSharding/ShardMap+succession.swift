@@ -1,7 +1,8 @@
 internal import KVCore
 
 extension ShardMap {
-    /// The reasons why `next` must not follow `current` in a running cluster. Empty = it may.
+    /// The reasons why `next` must not follow `current` in a running cluster. The list is empty if the change is
+    /// allowed.
     package static func checkSuccession(of current: ShardMap, by next: ShardMap) -> [Fault] {
         var faults: [Fault] = []
         if next.numShards != current.numShards {

@@ -7,17 +7,17 @@ import KVCore
 package struct ShardMap: Sendable, Equatable {
     package static let maxShards = 1 << 20
 
-    /// The number that the file gives itself, which orders it among other maps.
+    /// The version number that the map file declares, if any. A newer map has a greater epoch.
     package let epoch: UInt64?
     package let numShards: Int
-    /// A key's `{tag}` chooses its shard.
+    /// Whether a key that contains a `{tag}` is routed by that tag alone.
     package let hashTags: Bool
-    /// The members that a shard needs to take writes; nil = the default of `minMembers(of:)`.
+    /// The number of in-sync replicas that a shard needs to accept writes, or nil for the default of `minMembers(of:)`.
     package let minMembers: Int?
     package let nodes: [String: NodeAddress]
     /// The zones of the nodes that name one, by node.
     package let zones: [String: String]
-    /// Those that the file leaves out. They have no node, as those with an empty list.
+    /// The shards that the file omits. Like shards with an empty list, they have no nodes.
     package let unnamedShards: [Int]
     private let membersByShard: [[String]]
 
@@ -42,15 +42,15 @@ package struct ShardMap: Sendable, Equatable {
         self.unnamedShards = unnamedShards
     }
 
-    /// The names of the nodes that host a shard, in the file's order; empty = no node.
+    /// The names of the nodes that host a shard, in the file's order. The list may be empty.
     package func members(of shard: Int) -> [String] {
         membersByShard[shard - 1]
     }
 
-    /// The zone that a node names, otherwise its host. Nil = the map does not know the node.
+    /// Returns the node's declared zone, or else its host. Returns nil for a node that is not in the map.
     package func zone(of node: String) -> String? { zones[node] ?? nodes[node]?.host }
 
-    /// The members that a shard needs to take writes: never more than it has nodes, and at least one.
+    /// Returns how many in-sync replicas a shard needs to accept writes: at least one, and at most its number of nodes.
     package func minMembers(of shard: Int) -> Int {
         let wanted = members(of: shard).count
         return max(1, min(wanted, minMembers ?? (wanted >= 3 ? 2 : 1)))
@@ -75,7 +75,7 @@ package struct ShardMap: Sendable, Equatable {
         nodes == other.nodes && zones == other.zones && hasSamePlacement(as: other)
     }
 
-    /// Every shard has the same nodes, wherever these are, and the same minimum of members.
+    /// Whether both maps give every shard the same nodes and the same `minMembers`, ignoring addresses and zones.
     package func hasSamePlacement(as other: ShardMap) -> Bool {
         routing == other.routing && Set(nodes.keys) == Set(other.nodes.keys)
             && membersByShard == other.membersByShard && minMembers == other.minMembers

@@ -34,7 +34,7 @@ package struct ShardMapDiff: Sendable, Equatable {
         self.byNode = byNode
     }
 
-    /// Nothing gained, lost or kept for a node that neither map gives a shard.
+    /// Returns the changes for one node. All lists are empty if neither map assigns it a shard.
     package func shards(of node: String) -> NodeShards {
         byNode[node] ?? NodeShards()
     }

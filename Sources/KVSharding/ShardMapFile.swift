@@ -19,7 +19,8 @@ package struct ShardMapFile: Sendable {
         self.path = path
     }
 
-    /// One look at the file; one `stat` as long as it stays untouched. The first call answers `changed` or `refused`.
+    /// Checks the file for changes, which usually costs one `stat` while the file is untouched. The first call answers
+    /// `changed` or `refused`.
     ///
     /// - Parameter now: milliseconds since 1970.
     package mutating func poll(now: UInt64) -> ShardMapFollower.Event {

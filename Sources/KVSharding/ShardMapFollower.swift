@@ -1,12 +1,12 @@
-/// Decides what each look at a shard map file means. Pure: `ShardMapFile` does the looking, its owner keeps the time.
+/// Decides whether new content of a shard map file is accepted. It does no I/O; `ShardMapFile` reads the file.
 ///
-/// The last good map stays in force until a good one follows it. A refusal is our operator's mistake, or a file
-/// caught half-written: reported once, and over as soon as the file is good.
+/// The last valid map stays in force until another valid one follows. An invalid file, whether mistyped or caught
+/// half-written, is reported once, and the error clears as soon as the file is valid again.
 package struct ShardMapFollower: Sendable {
     package enum Event: Sendable, Equatable {
         case unchanged
         case changed(ShardMap, epoch: UInt64)
-        /// After a refusal, the file says again what is in force.
+        /// After an invalid version, the file again contains the map that is in force.
         case restored
         case refused(ShardMapError)
     }
@@ -16,9 +16,9 @@ package struct ShardMapFollower: Sendable {
     /// The number of the map in force; it never goes backward. 0 before the first.
     package private(set) var epoch: UInt64 = 0
 
-    /// What the last look found, so that equal content costs a comparison and is judged, and refused, once.
+    /// The result of the last read. Unchanged content is neither parsed nor reported again.
     private var seen: Result<[UInt8], ShardMapError>?
-    /// The last look that was judged found a file to refuse.
+    /// Whether the most recent content was rejected.
     private var hasRefused = false
 
     package init() {}
@@ -63,7 +63,8 @@ package struct ShardMapFollower: Sendable {
         )
         if let map {
             var faults = ShardMap.checkSuccession(of: map, by: next)
-            // The number in force may be above the map's own: taken from a file's time.
+            // The current epoch may come from the file's modification time, which `checkSuccession` does not know
+            // about.
             if number <= epoch && !faults.contains(where: { $0.place == "epoch" }) {
                 faults.append(ShardMap.epochFault(number, inForce: epoch))
             }

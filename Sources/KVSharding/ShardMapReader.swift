@@ -8,7 +8,7 @@ struct ShardMapReader {
     private(set) var faults: [ShardMap.Fault] = []
     private var zones: [String: String] = [:]
 
-    /// Members that no rule names are skipped, so that a later release may add some.
+    /// Validates a document and returns its map. Unknown fields are ignored, so that a later release may add some.
     static func read(_ document: JSONValue) throws(ShardMapError) -> ShardMap {
         var reader = ShardMapReader()
         let map = reader.map(document)
@@ -81,7 +81,7 @@ struct ShardMapReader {
 
     private typealias Shards = (members: [[String]], unnamed: [Int])
 
-    /// Nil for `numShards` or `names`: unknown because of another fault, so nothing is checked against it.
+    /// Reads the `shards` object. If another error left `numShards` or `names` nil, the checks against it are skipped.
     private mutating func shards(_ value: JSONValue?, numShards: Int?, names: Set<String>?) -> Shards? {
         guard let lists = object(value, at: "shards") else { return nil }
         var membersByShard = [[String]](repeating: [], count: numShards ?? 0)
@@ -136,7 +136,7 @@ struct ShardMapReader {
     }
 }
 
-/// The shapes of JSON, each read with its fault: nil after a fault.
+/// Typed accessors for JSON values. On a mismatch, each records a fault and returns nil.
 extension ShardMapReader {
     private mutating func fault(_ place: String, _ message: String) {
         faults.append(ShardMap.Fault(place: place, message: message))
@@ -174,7 +174,7 @@ extension ShardMapReader {
         return nil
     }
 
-    /// The members with these names; one that is there twice is a fault, because readers disagree about which one
+    /// Returns the fields with these names. A duplicate is an error, because JSON parsers disagree about which one
     /// counts.
     private mutating func fields(
         _ names: Set<String>,

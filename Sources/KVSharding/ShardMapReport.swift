@@ -1,4 +1,4 @@
-/// What people want to know about a map, as text.
+/// A human-readable description of a shard map.
 package struct ShardMapReport: Sendable {
     private let map: ShardMap
     private let names: [String]

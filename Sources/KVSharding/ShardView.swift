@@ -1,19 +1,22 @@
 package import KVCore
 
-/// The replicas of a shard. The registry has one sequence of views for each shard. A compare-and-set replaces each view
-/// by the next (R2).
+/// The current replicas of a shard. The registry (the cluster's metadata store) has one sequence of views for each
+/// shard, and only a compare-and-set replaces a view with the next (R2).
+///
+/// The view's primary orders the shard's writes into a stream. If all members are lost, a recovery starts a new stream
+/// from the best surviving copy.
 package struct ShardView: Sendable, Hashable {
-    /// A replica of one shard. It is another one when its node has lost its memory, and when it was dropped and joins
+    /// A node's replica of one shard. The node counts as a new replica after it restarts, or is dropped and joins
     /// again.
     package struct Replica: Sendable, Hashable {
         package var node: String
-        /// The incarnation of the node's memory.
+        /// The node's incarnation, a number that grows with each restart.
         package var incarnation: UInt64
-        /// Tells whether the system knows that the replica's process has ended.
+        /// The id of the server process, used to check whether that process has exited.
         package var process: UInt64
-        /// The number of the view in which it joined.
+        /// The number of the view in which the replica joined.
         package var joined: UInt64
-        /// The id of the data directory that its process writes to; nil = it has none.
+        /// The id of the replica's data directory, or nil if it has no disk.
         package var disk: UInt64?
         package var unknownFields = UnknownFields()
 
@@ -28,12 +31,12 @@ package struct ShardView: Sendable, Hashable {
         }
     }
 
-    /// A replica that has left the view, and keeps its copy (R15).
+    /// A replica that has left the view. It keeps its data until a better copy is complete (R15).
     package struct Former: Sendable, Hashable {
         package var replica: Replica
-        /// The first view without it; 0 = it was never a member.
+        /// The number of the first view without this replica, or 0 if it never became a member.
         package var leftIn: UInt64
-        /// When it left, since 1970.
+        /// When the replica left, in milliseconds since 1970.
         package var wallMilliseconds: UInt64
         package var unknownFields = UnknownFields()
 
@@ -45,7 +48,7 @@ package struct ShardView: Sendable, Hashable {
     }
 
     /// A recovery that may have left records behind: those between `position` and the stream that began in `view`. A
-    /// copy that has such records is set aside (R16).
+    /// copy that has such records is saved as a backup before its node rejoins (R16).
     package struct Gap: Sendable, Hashable {
         package var view: UInt64
         package var position: Version
@@ -59,9 +62,9 @@ package struct ShardView: Sendable, Hashable {
 
     /// A recovery that may have lost acknowledged writes (R10).
     package struct Loss: Sendable, Hashable {
-        /// From the mildest to the worst.
+        /// The extent of the loss, from the mildest to the worst.
         package enum Kind: String, Sendable, CaseIterable {
-            /// Every durable write is there. The last writes of a lower level may be missing.
+            /// All durable writes survived. The most recent writes with a lower durability level may be missing.
             case recentWrites
             /// The shard went back to an earlier moment of its stream.
             case olderCopy
@@ -76,9 +79,9 @@ package struct ShardView: Sendable, Hashable {
         package var view: UInt64
         /// The members that lost their records.
         package var nodes: [String]
-        /// The node with whose copy the shard went on.
+        /// The node from whose copy the shard was recovered.
         package var source: String
-        /// When, since 1970.
+        /// The time of the recovery, in milliseconds since 1970.
         package var wallMilliseconds: UInt64
         package var unknownFields = UnknownFields()
 
@@ -94,20 +97,21 @@ package struct ShardView: Sendable, Hashable {
     /// Which of the shard's acknowledged writes are on the disks of all members (R18). A primary keeps this promise,
     /// whatever level a write names, so a recovery can rely on it.
     package enum DurableWrites: String, Sendable {
-        /// Those that asked for it.
+        /// Only the writes that asked to be durable.
         case onRequest
-        /// All but those that named a lower level.
+        /// All writes except those that asked for a lower durability level.
         case byDefault
         case all
     }
 
-    /// From 2 on: requests use 0 and 1 for "no view".
+    /// The view's number. It is at least 2, because requests use 0 and 1 to mean "no view".
     package var number: UInt64
-    /// In-sync replicas: written and read. The first one is the primary.
+    /// The in-sync replicas, which receive writes and serve reads. The first one is the primary.
     package var members: [Replica]
-    /// Written, not read yet: they still copy.
+    /// The replicas that are still copying the shard. They receive writes, but serve no reads yet.
     package var joining: [Replica]
-    /// Empty while all nodes that the map wants are members.
+    /// The replicas that have left but keep their data. The list is cleared once all nodes in the shard map are
+    /// members.
     package var former: [Former] = []
     /// With fewer members than this the shard takes no writes.
     package var minMembers = 1
@@ -117,17 +121,18 @@ package struct ShardView: Sendable, Hashable {
 
     /// The number of the view in which the shard's stream began: its first view, or that of its last recovery.
     package private(set) var streamStart: UInt64
-    /// The position of the copy with which that stream began; none = it began empty.
+    /// The last version of the copy from which the current stream started, or `.none` if it started empty.
     package private(set) var base = Version.none
-    /// The shard had a stream before this one, whose calls it has forgotten (S5).
+    /// Whether the shard has been recovered, and so has lost the call ids that deduplicate retries of earlier writes
+    /// (S5).
     package private(set) var hasEarlierStream = false
-    /// The newest last.
+    /// The recoveries that may have left records behind, oldest first.
     package private(set) var gaps: [Gap] = []
-    /// Every later view keeps it, until an operator acknowledges it.
+    /// A possible data loss. Every later view carries it until an operator acknowledges it.
     package var loss: Loss?
     package var unknownFields = UnknownFields()
 
-    /// A copy that has stayed away through more recoveries than this is brought up to date like any other.
+    /// The number of gaps that a view remembers. A copy that missed more recoveries catches up without a backup.
     private static let maxGaps = 8
 
     /// The number of a shard's first view: the seconds since 2026, so that a new cluster's versions are above an older
@@ -147,8 +152,8 @@ package struct ShardView: Sendable, Hashable {
 
     /// The view in which one replica begins a new stream with its copy. The view's number is the replica's `joined`.
     /// - Parameters:
-    ///   - position: of that copy.
-    ///   - leavesGap: another copy may have records beyond it.
+    ///   - position: the last version of the replica's copy.
+    ///   - leavesGap: whether another copy may have later records.
     package func restarted(by member: Replica, at position: Version, leavesGap: Bool) -> ShardView {
         var next = self
         (next.number, next.members, next.joining) = (member.joined, [member], [])
@@ -161,7 +166,8 @@ package struct ShardView: Sendable, Hashable {
         return next
     }
 
-    /// R16: whether a copy whose newest record has this version holds records that the shard has gone on without.
+    /// Whether a copy whose newest record has this version holds records that the shard continued without. Such a copy
+    /// must be backed up before it rejoins (R16).
     package func hasAbandoned(_ newest: Version) -> Bool {
         if !hasEarlierStream { return !newest.isNone && newest.view < streamStart }
         return gaps.contains { $0.position < newest && newest.view < $0.view }

@@ -1,20 +1,20 @@
-/// What a planned cluster should look like: the registry's key `policy`.
+/// The goals for a cluster whose shards the planner places. They are stored under the registry key `policy`.
 package struct ClusterPolicy: Sendable, Hashable {
     package static let key = "policy"
     package static let defaultReplicas = 3
     package static let defaultShardCount = 256
 
-    /// False = the cluster follows map files again. The registry cannot remove a key.
+    /// False if the cluster has switched back to map files. A flag is needed because the registry cannot delete a key.
     package var isPlanned = true
-    /// The first map waits for so many nodes.
+    /// The number of nodes that must register before the planner writes the first shard map.
     package var nodeCount: Int
     package var shardCount: Int
     package var replicas: Int
-    /// The map's `minMembers`; nil = its default.
+    /// The number of in-sync replicas that a shard needs to accept writes, or nil for the shard map's default.
     package var minMembers: Int?
     /// How long a node is silent before others get its shards.
     package var replaceAfterMilliseconds: UInt64 = 300_000
-    /// No replica moves before this time of the wall clock, since 1970.
+    /// No replica moves before this wall-clock time, in milliseconds since 1970.
     package var pausedUntilMilliseconds: UInt64 = 0
     /// The nodes that are to have no shards.
     package var removed: Set<String> = []
@@ -29,7 +29,7 @@ package struct ClusterPolicy: Sendable, Hashable {
         self.replicas = replicas
     }
 
-    /// The policy that keeps what a map has.
+    /// Creates a policy with the node, shard and replica counts of an existing map.
     package init(keeping map: ShardMap) {
         let replicas = map.shards.map { map.members(of: $0).count }.max() ?? 1
         self.init(nodeCount: max(1, map.nodes.count), shardCount: map.numShards, replicas: max(1, replicas))

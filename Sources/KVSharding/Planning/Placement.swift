@@ -1,26 +1,26 @@
-/// The lists of a shard map while the planner changes them. Nodes and shards are numbers from 0.
+/// The assignment of shards to nodes while the planner changes it. Nodes and shards are numbers from 0.
 ///
 /// Each step is deterministic. It balances counts while the nodes have room, and bytes when one is nearly full.
 struct Placement {
     struct Node {
         var zone: String
         var host: String
-        /// It may get replicas.
+        /// Whether the node may receive replicas.
         var isTarget = true
-        /// It may get a replica that no target can take, and that cannot wait.
+        /// Whether the node may receive a replica in an emergency, even if it is not a target.
         var isReserve = false
-        /// It is to lose its replicas.
+        /// Whether all replicas should move off the node.
         var isLeaving = false
-        /// Its memory for records, and how much of that it uses or will use for planned copies; a limit of 0 = none.
+        /// The node's memory limit for records (0 if unlimited), and its usage including planned copies.
         var limitBytes = 0
         var usedBytes = 0
-        /// The part of that which it frees when its successors are members.
+        /// The part of `usedBytes` that the node frees once its outgoing replicas have been copied elsewhere.
         var outgoingBytes = 0
 
         func holds(_ bytes: Int, percent: Int) -> Bool { limitBytes == 0 || bytes <= limitBytes / 100 * percent }
     }
 
-    /// What a new replica has to respect, from the most to the least.
+    /// The failure domains over which a shard's replicas must be spread, from the strictest choice to the loosest.
     enum Spread {
         case zonesAndHosts, zones, none
     }
@@ -31,7 +31,8 @@ struct Placement {
         let numbers: [Int]
         private var limits: [Int] = []
 
-        /// - Parameter staying: the nodes that count. Silent ones do, so a lost zone is not pressed into the others.
+        /// - Parameter staying: whether each node remains in the cluster. Unresponsive nodes do, so that the replicas
+        ///   of an unreachable zone are not crowded into the other zones.
         init(_ names: [String], staying: [Bool], mostReplicas: Int) {
             var known: [String: Int] = [:]
             numbers = names.map { name in
@@ -47,7 +48,8 @@ struct Placement {
             }
         }
 
-        /// The most replicas of a shard in one group: the least number that leaves a place for each.
+        /// Returns how many of a shard's replicas one group may hold: the lowest limit with which all replicas still
+        /// fit.
         func limit(replicas: Int) -> Int { limits[replicas] }
 
         func count(like node: Int, in list: [Int]) -> Int {
@@ -66,13 +68,13 @@ struct Placement {
     private(set) var nodes: [Node]
     /// Each shard's nodes, the preferred primary first.
     private(set) var lists: [[Int]]
-    /// The lists at the start. A replica that they lack is not copied yet, so it moves at no cost.
+    /// Each shard's nodes before planning. A replica that is not listed here has not been copied, so moving it is free.
     let original: [[Int]]
     /// How many nodes each shard should have.
     let replicas: [Int]
     /// Whether a shard's replicas may move for the sake of zones or balance.
     var isMovable: [Bool]
-    /// A shard that has moved is not movable any more.
+    /// Whether moving a replica clears its shard's `isMovable`, so that the shard is not rebalanced twice in one plan.
     var movesEachShardOnce = false
     /// The nodes that got no replica only because they lack the memory.
     private(set) var fullNodes: Set<Int> = []
@@ -86,7 +88,7 @@ struct Placement {
     private var held: [[Int]]
     private var loads: [Int]
 
-    /// - Parameter shardBytes: nil = unknown.
+    /// - Parameter shardBytes: the size of each shard, or nil if the sizes are unknown.
     init(nodes: [Node], lists: [[Int]], replicas: [Int], shardBytes: [Int]? = nil) {
         self.nodes = nodes
         self.lists = lists
@@ -114,7 +116,7 @@ struct Placement {
             if let new { lists[shard][place] = new } else { lists[shard].remove(at: place) }
             held[old].remove(at: held[old].lastIndex(of: shard)!)
             loads[old] -= 1
-            // A replica that was copied keeps its memory until its successor is a member.
+            // An existing replica keeps its memory until its replacement has copied the shard.
             if original[shard].contains(old) {
                 nodes[old].outgoingBytes += shardBytes[shard]
             } else {
@@ -145,11 +147,11 @@ struct Placement {
         return nodes[node].holds(bytes, percent: fill)
     }
 
-    /// Gives a replica to the node with the fewest that may have it.
+    /// Assigns a replica to the eligible node that has the fewest replicas.
     /// - Parameters:
-    ///   - spreads: it tries them in this order.
-    ///   - isRescue: the replica cannot wait, so it may go to a reserve, and fill its node further.
-    /// - Returns: false = no node may have it.
+    ///   - spreads: the constraints to try, in order.
+    ///   - isRescue: whether the move is urgent, so that it may use a reserve node and a higher memory threshold.
+    /// - Returns: false if no node is eligible.
     mutating func place(
         _ shard: Int,
         for old: Int?,
@@ -190,7 +192,8 @@ struct Placement {
         return Int(random.next() % UInt64(max(1, limit)))
     }
 
-    /// The replica that a shard misses least: one in its fullest zone or host, on the node with most shards.
+    /// Returns the best node to take a shard's replica from: one in the shard's most crowded zone or host, preferring
+    /// the node with the most shards.
     func mostDispensable(_ shard: Int) -> Int {
         let list = lists[shard]
         func rank(_ node: Int) -> (Int, Int, Int, Int) {
@@ -257,17 +260,18 @@ struct Placement {
 
     // MARK: Balance
 
-    /// Moves replicas while two nodes differ by two. Each move lowers the sum of the squares of the counts, so it ends.
+    /// Moves replicas while the replica counts of two nodes differ by two or more. Each move lowers the sum of the
+    /// squared counts, so the loop terminates.
     /// - Parameters:
-    ///   - takers: the nodes that may get replicas; nil = all targets.
-    ///   - copies: false = it moves only replicas that are not copied yet.
+    ///   - takers: the nodes that may receive replicas, or nil for all targets.
+    ///   - copies: whether existing replicas may move. If false, only replicas that are not yet copied move.
     mutating func balance(towards takers: [Int]? = nil, copies: Bool) {
         let givers = targets
         var hasMoved = true
         while hasMoved {
             hasMoved = false
             var open = takers ?? givers
-            // For each taker, the givers that have nothing for it.
+            // For each receiving node, marks the nodes that have no replica that it could take.
             var refusals = [[Bool]](repeating: [], count: nodes.count)
             while let place = open.indices.min(by: { loads[open[$0]] < loads[open[$1]] }) {
                 let taker = open[place]
@@ -307,7 +311,8 @@ struct Placement {
 
     // MARK: Primaries
 
-    /// Orders the lists so that all targets come first equally often. That copies nothing.
+    /// Reorders each shard's nodes so that all target nodes are primary equally often. No data has to be copied for
+    /// this.
     mutating func spreadPrimaries() {
         var leads = [[Int]](repeating: [], count: nodes.count)
         for (shard, list) in lists.enumerated() { if let first = list.first { leads[first].append(shard) } }

@@ -1,4 +1,4 @@
-/// What the planner wants next, and why it does not do more.
+/// The planner's result: the next shard map, its replica moves, and the reasons that prevent further moves.
 package struct Plan: Sendable, Equatable {
     /// One replica that a node gets, or loses, or both.
     package struct Move: Sendable, Hashable {
@@ -10,15 +10,16 @@ package struct Plan: Sendable, Equatable {
     package enum Reason: Sendable, Hashable {
         case firstMapWaits(present: Int, wanted: Int)
         case paused
-        /// They have not been away for long enough, or other nodes still hear them.
+        /// These nodes do not answer, but have not been away long enough to be replaced, or other nodes still hear
+        /// them.
         case silent(nodes: [String])
-        /// They are silent, and the other nodes are too few to take their replicas.
+        /// These nodes do not answer, and the other nodes are too few to take their replicas.
         case noSpare(nodes: [String], others: Int)
         case returned(nodes: [String])
-        /// They answer, but have not been unable to hold their shards for long enough.
+        /// These nodes answer but cannot hold their shards. The delay before they are replaced has not yet passed.
         case stalled(nodes: [String])
         case diskFailed(nodes: [String])
-        /// They run, though an operator has removed them.
+        /// These nodes are still running, although an operator has removed them.
         case removedRuns(nodes: [String])
         case tooManySilent(nodes: [String], of: Int)
         case noLiveMember(shards: [Int])
@@ -27,11 +28,11 @@ package struct Plan: Sendable, Equatable {
         case notWhole(shards: [Int])
     }
 
-    /// Nil = the map in force stays.
+    /// The next shard map, or nil if the current one stays.
     package var map: ShardMap?
-    /// Those of the next map.
+    /// The moves that the next map makes.
     package var moves: [Move] = []
-    /// Those that wait until their nodes have fewer copies under way.
+    /// The moves that are postponed until their target nodes have fewer copies in progress.
     package var laterMoves: [Move] = []
     package var reasons: [Reason] = []
 
@@ -50,7 +51,7 @@ package struct Plan: Sendable, Equatable {
         return parts.isEmpty ? "zones or the minimum of members change" : parts.joined(separator: "; ")
     }
 
-    /// `12 replicas move: 12 to n6, 6 from n1, 6 from n2`.
+    /// Summarises moves in one line, such as `12 replicas move: 12 to n6, 6 from n1, 6 from n2`.
     package static func summary(of moves: [Move]) -> String {
         func counts(_ names: [String], _ word: String) -> [String] {
             let counts = names.reduce(into: [:]) { $0[$1, default: 0] += 1 }
@@ -62,7 +63,7 @@ package struct Plan: Sendable, Equatable {
 }
 
 extension Plan.Reason {
-    /// What holds the planner back, and what a person can do about it; empty = nothing.
+    /// Describes the obstacle for an operator. The remedy is empty if there is nothing to do but wait.
     package func words(_ policy: ClusterPolicy) -> (summary: String, remedy: String) {
         switch self {
         case .firstMapWaits(let present, let wanted):

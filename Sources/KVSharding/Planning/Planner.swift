@@ -1,37 +1,38 @@
 /// Finds the next shard map of a planned cluster: a pure function of what one observer knows.
 ///
-/// The map only says what is wanted. A member leaves when its successors are members, so a wrong plan costs copies, and
-/// no records. docs/shard-map.md lists the steps and the guards.
+/// The map is only a goal; each shard's view lists its actual replicas. A member (an in-sync replica) leaves only when
+/// its replacements are members, so a bad plan causes needless copying, but loses no data. docs/shard-map.md lists the
+/// steps and the guards.
 package struct Planner: Sendable {
     /// Whether a node can hold its shards.
     package enum Condition: Sendable, Hashable {
         case steady
-        /// It is steady, and had no shards when the planner was last at rest.
+        /// The node is healthy, and had no shards when the planner was last idle.
         case new
-        /// It was silent or stalled a short time ago.
+        /// The node was silent or stalled a short time ago.
         case returned
-        /// Its process is about to end.
+        /// The node is shutting down.
         case draining
-        /// It answers, but its disk fails, or it stays out of shards that the map gives it.
+        /// The node answers, but its disk is failing, or it does not join shards that the map assigns to it.
         case stalled
-        /// It has stayed out of shards for the policy's time.
+        /// The node has failed to join its shards for the policy's replacement delay.
         case unfit
-        /// Its disk has failed for the policy's time.
+        /// The node's disk has been failing for the policy's replacement delay.
         case diskFailed
         case silent
-        /// It has been silent for the policy's time.
+        /// The node has not answered for the policy's replacement delay.
         case overdue
 
         package var answers: Bool { self != .silent && self != .overdue }
         package var isSteady: Bool { self == .steady || self == .new }
-        /// It becomes a member of the shards that it gets.
+        /// Whether the node can be expected to join the shards that are assigned to it.
         package var canJoin: Bool { isSteady || self == .returned }
     }
 
-    /// What a node knows of the others from following them over time. No status shows it.
+    /// The health of the nodes, as one node has tracked it over time. A single status response does not reveal it.
     package struct Observation: Sendable {
         package let conditions: [String: Condition]
-        /// The nodes that have announced their end.
+        /// The nodes that have announced their shutdown.
         package let stopped: Set<String>
 
         package init(conditions: [String: Condition], stopped: Set<String>) {
@@ -42,62 +43,65 @@ package struct Planner: Sendable {
 
     /// How full a node may be, in percent of its memory for records. The gaps keep shards from moving back and forth.
     package enum Fill {
-        /// A shard whose members are about to end may fill a node so far.
+        /// The threshold for rescuing a shard whose members are shutting down.
         static let rescue = 95
         /// No other plan fills a node beyond this. A node that grows beyond it gives shards away.
         package static let limit = 80
-        /// It gives them to nodes that stay below this,
+        /// A node receives shards from an overfull node only while it stays below this threshold.
         static let relief = 75
-        /// until it has this much left.
+        /// An overfull node gives shards away until it is down to this threshold.
         static let relieved = 70
-        /// A node gets shards only for the sake of equal counts while it stays below this.
+        /// A node receives shards that merely even out the replica counts only while it stays below this threshold.
         static let balance = 60
     }
 
-    /// What a node says of its memory, in bytes.
+    /// The memory usage that a node reports, in bytes.
     package struct Memory: Sendable {
-        /// What a record takes beside its key and value.
+        /// The estimated overhead of a record, in addition to its key and value.
         private static let recordBytes = 70
 
         fileprivate let usedBytes: Int
         fileprivate let limitBytes: Int
         fileprivate var shardBytes: [Int: Int] = [:]
 
-        /// - Parameter limitBytes: 0 = none.
+        /// - Parameter limitBytes: the node's memory limit for records, or 0 if it has none.
         package init(usedBytes: UInt64, limitBytes: UInt64) {
             self.usedBytes = Int(clamping: usedBytes)
             self.limitBytes = Int(clamping: limitBytes)
         }
 
-        /// - Parameter bytes: of the keys and values.
+        /// - Parameter bytes: the total size of the shard's keys and values.
         package mutating func add(shard: Int, keys: UInt64, bytes: UInt64) {
             shardBytes[shard] = Self.bytes(keys: Int(clamping: keys), bytes: Int(clamping: bytes))
         }
 
-        /// What it uses beyond its shards. That is mostly the memory of shards that have left, which is freed late.
+        /// The memory that the node uses beyond its shards. Most of it belongs to departed shards, and will be freed
+        /// later.
         fileprivate var excessBytes: Int { max(0, usedBytes - shardBytes.values.reduce(0, +) / 8 * 9) }
 
-        /// About the memory that records take whose keys and values have these bytes.
+        /// Estimates the memory for `keys` records whose keys and values total `bytes`.
         package static func bytes(keys: Int, bytes: Int) -> Int { bytes + keys * recordBytes }
     }
 
-    /// The most replicas that a node gets before it is a member of them, unless their shards are at their minimum.
+    /// The maximum number of replicas that a node may have left to copy. Shards at their minimum of members may exceed
+    /// it.
     package static let incomingMax = 16
 
     package var policy: ClusterPolicy
-    /// Nil before the first one.
+    /// The current shard map, or nil before the cluster is bootstrapped.
     package var map: ShardMap?
-    /// By shard, from 0; nil = the shard never had one.
+    /// Each shard's view, indexed from 0. An element is nil if its shard never had a view.
     package var views: [ShardView?]
     package var registrations: [String: (node: NodeRegistration, incarnation: UInt64)]
     /// A node that is missing here is silent.
     package var conditions: [String: Condition]
-    /// The nodes that have announced their end. Their silence is no sign of a fault in the network.
+    /// The nodes that have announced their shutdown. Their silence is no sign of a fault in the network.
     package var stopped: Set<String> = []
-    /// Nil = not measured, and every node has room. Otherwise a node that is missing here has none.
+    /// Each node's memory usage. A node that is missing from it receives no replicas. If the whole dictionary is nil,
+    /// memory was not measured, and every node is assumed to have room.
     package var memory: [String: Memory]?
     package var isPaused: Bool
-    /// That of the first map. Each later one keeps it.
+    /// The `hashTags` setting for the first map. Later maps inherit it.
     package var hashTags = true
 
     /// - Parameter wallMilliseconds: the time since 1970.
@@ -224,7 +228,7 @@ private struct Round {
         }
         let hasMoved = placement.lists != placement.original
         if hasMoved { placement.balance(copies: false) }
-        // A restart moves nothing: the others wait for a node that may come back.
+        // Do not rebalance while a node may still come back, so that a restart moves no shards.
         let awaited = isBraking ? [] : silent.filter { !isDead[$0] }
         let returned = names.indices.filter { conditions[$0] == .returned && !placement.nodes[$0].isLeaving }
         let isUnsettled = used.contains { [.returned, .draining, .stalled].contains(conditions[$0]) }
@@ -241,12 +245,12 @@ private struct Round {
         if !failed.isEmpty { reasons.append(.diskFailed(nodes: failed.map { names[$0] })) }
         if !stuck.isEmpty { reasons.append(.noTarget(shards: Set(stuck).sorted().map { $0 + 1 })) }
         if !placement.fullNodes.isEmpty { reasons.append(.full(nodes: placement.fullNodes.sorted().map { names[$0] })) }
-        // That is news only where it holds something back.
+        // Report a recently returned node only if its waiting period delays a move.
         let waiting = returned.filter { !stuck.isEmpty || !used.contains($0) }
         if !waiting.isEmpty, input.map != nil { reasons.append(.returned(nodes: waiting.map { names[$0] })) }
     }
 
-    /// It promises a replacement only if enough other nodes run.
+    /// Explains the wait for silent nodes. The reason promises a replacement only if enough other nodes are running.
     private func reason(awaiting awaited: [Int]) -> Plan.Reason {
         let nodes = awaited.map { names[$0] }
         let others = names.indices.filter { conditions[$0].answers && !placement.nodes[$0].isLeaving }.count
@@ -280,7 +284,7 @@ private struct Round {
             for old in places {
                 let isLast = placement.lists[shard].count { conditions[$0].answers } < 2
                 if isBraking && !isLast && old.map({ placement.nodes[$0].isLeaving }) != true { continue }
-                // A member that was to leave needs no copy.
+                // Prefer a member that was about to leave the shard, because it already has the data.
                 if let member = live[shard].first(where: {
                     placement.nodes[$0].isTarget && placement.fits($0, shard, for: old, .zonesAndHosts)
                 }) {
@@ -300,11 +304,11 @@ private struct Round {
 
     private func minimum(of shard: Int) -> Int { input.map?.minMembers(of: shard + 1) ?? 1 }
 
-    /// The shard's members that answer, and are not about to end.
+    /// Counts the shard's members that answer and are not shutting down.
     private func stayingCount(_ shard: Int) -> Int { live[shard].count { conditions[$0] != .draining } }
 
-    /// Replaces nodes without the policy's wait, where a shard cannot afford it: by a new node if the shard is at its
-    /// minimum of members, and by any node if a member that is about to end would take it below that.
+    /// Replaces nodes without the policy's delay where a shard cannot afford to wait. A shard at its minimum of members
+    /// gets a new node. A shard that a shutdown would take below the minimum gets any node.
     private mutating func keepMinimums() {
         for shard in byUrgency where !live[shard].isEmpty && stayingCount(shard) <= minimum(of: shard) {
             func absent() -> [Int] {
@@ -348,7 +352,8 @@ private struct Round {
 
     // MARK: The next map
 
-    /// Takes as many of the moves as their nodes can copy. A node gets more when it has copied half, so maps are few.
+    /// Builds the plan from as many moves as the target nodes can copy at once. A node gets more moves only after it
+    /// has finished half of its quota, which keeps the number of map changes low.
     mutating func plan() throws(ShardMapError) -> Plan {
         var plan = Plan(reasons: reasons)
         var lists = placement.lists
@@ -382,7 +387,8 @@ private struct Round {
 
     /// A node that is silent or removed stays in the map while a list or a view has it: clients need its address.
     private func makeMap(_ lists: [[Int]]) throws(ShardMapError) -> ShardMap {
-        // A silent node may be a rival planner that hears the dead one, and would put it back again and again.
+        // An unreachable node may be running a rival planner that still hears a node that is dead to this one. Keep
+        // such nodes in the map, or the two planners would remove and add them endlessly.
         let mayHaveRival = lists.joined().contains { !conditions[$0].answers }
         var isKept = names.indices.map { (mayHaveRival || conditions[$0].answers) && !placement.nodes[$0].isLeaving }
         for list in [lists, members].joined() { for node in list { isKept[node] = true } }

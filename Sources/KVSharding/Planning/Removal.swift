@@ -2,13 +2,13 @@
 package struct Removal: Sendable {
     /// The replicas that the map or the views still have on those nodes.
     package private(set) var replicaCount = 0
-    /// Why it cannot finish without an operator, each with its remedy.
+    /// The reasons why the removal cannot finish without an operator, each with its remedy.
     package private(set) var obstacles: [String] = []
     /// The shards that have no member left, and of which those nodes may have the last copy.
     package private(set) var lastCopies: [Int] = []
 
-    /// - Parameter planner: its policy has the nodes as removed.
-    /// - Throws: what its plan throws.
+    /// - Parameter planner: a planner whose policy lists the nodes as removed.
+    /// - Throws: any error of `Planner.plan()`.
     package init(of names: [String], _ planner: Planner) throws(ShardMapError) {
         guard let map = planner.map else { return }
         func canHold(_ name: String) -> Bool { planner.conditions[name]?.canJoin == true }
@@ -21,7 +21,7 @@ package struct Removal: Sendable {
             let live = members.filter { planner.conditions[$0]?.answers == true }
             let holders = (view?.replicas ?? []).map(\.node) + (view?.former ?? []).map(\.replica.node)
             if live.isEmpty, holders.contains(where: names.contains) { lastCopies.append(shard) }
-            // A member leaves only when all nodes of the list are members.
+            // A replica leaves only when all nodes that the map assigns to the shard are in sync.
             guard live.contains(where: names.contains) else { continue }
             isMember = true
             blockers.formUnion(

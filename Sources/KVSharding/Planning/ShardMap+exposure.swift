@@ -1,9 +1,9 @@
 extension ShardMap {
-    /// Shards of several replicas that one failure takes away.
+    /// Replicated shards that would lose all their replicas if one host or zone failed.
     package struct Exposure: Sendable, Hashable {
-        /// `host 10.0.0.1` or `zone a`.
+        /// The failure domain, such as `host 10.0.0.1` or `zone a`.
         package let place: String
-        /// Ascending.
+        /// The affected shards, in ascending order.
         package let shards: [Int]
 
         package var summary: String { "all replicas are in \(place), and fail together" }

@@ -3,8 +3,8 @@
 ///
 /// A node that goes keeps its address until others have its shards: clients still read them there.
 extension ShardMap {
-    /// Gives the shards of `old` to `new`, a node that the map does not have yet. Others take those that the new node's
-    /// zone or host has already.
+    /// Gives the shards of `old` to `new`, a node that the map does not have yet. A shard that already has a replica in
+    /// the new node's zone or host goes to another node instead.
     package func replacing(
         _ old: String,
         by new: String,
@@ -23,7 +23,7 @@ extension ShardMap {
         return try next(placement, of: grown)
     }
 
-    /// Gives a new node its share of the shards, from those that have most.
+    /// Gives a new node its share of the shards, taken from the nodes that have the most.
     package func adding(_ node: String, at address: NodeAddress, zone: String? = nil) throws(ShardMapError) -> ShardMap
     {
         let grown = try with(node, at: address, zone: zone)
@@ -33,8 +33,8 @@ extension ShardMap {
         return try next(placement, of: grown)
     }
 
-    /// Gives the shards of a node to those that have fewest. A shard that all other nodes have already has a replica
-    /// less.
+    /// Moves a node's shards to the nodes that have the fewest. A shard that is already on all other nodes loses a
+    /// replica.
     package func emptying(_ node: String) throws(ShardMapError) -> ShardMap {
         try requireNode(node)
         var placement = placement(leaving: node)
@@ -57,9 +57,9 @@ extension ShardMap {
         return try ShardMap(after: self, minMembers: minMembers, nodes: nodes, zones: zones, lists: lists)
     }
 
-    /// The same map, to follow a later one.
+    /// Returns this map with the epoch after that of `later`, so that it can replace `later`.
     package func renumbered(after later: ShardMap) -> ShardMap {
-        // What is valid stays so with another number.
+        // Changing only the epoch does not make a valid map invalid.
         (try? ShardMap(
             after: later,
             hashTags: hashTags,
@@ -72,8 +72,8 @@ extension ShardMap {
 
     /// A map with the next epoch.
     /// - Parameters:
-    ///   - previous: nil = it is a cluster's first map.
-    ///   - hashTags: nil = as in the previous map.
+    ///   - previous: the preceding map, or nil for a cluster's first map.
+    ///   - hashTags: pass nil to keep the setting of the previous map.
     ///   - lists: each shard's nodes.
     init(
         after previous: ShardMap?,

@@ -1,17 +1,17 @@
-/// Makes a map of nodes n1, n2, … on one host or several, in turn; those of one host have ports that count up.
+/// Generates a shard map with nodes n1, n2, …, assigned to hosts round-robin. Nodes on one host get consecutive ports.
 package struct ShardMapGenerator: Sendable {
     package var nodes: Int
     package var shards: Int
     /// Nodes per shard.
     package var replicas: Int
-    /// With it, each shard gets a random number of nodes from `replicas` to this.
+    /// If set, each shard gets a random number of replicas between `replicas` and this value.
     package var maxReplicas: Int?
-    /// Shard i on the nodes i, i + 1, … (after the last comes n1), if that spreads the replicas over zones and
-    /// hosts as the planner does.
+    /// Whether to place shard i on nodes i, i + 1, …, wrapping around. It is ignored if that would crowd a shard's
+    /// replicas into one zone or host.
     package var stripe: Bool
-    /// Of all hosts, with commas between them.
+    /// The addresses of all hosts, separated by commas.
     package var address: String
-    /// The hosts' zones, in turn, with commas between them; nil = none.
+    /// Comma-separated zones, which are assigned to the hosts round-robin, or nil for no zones.
     package var zones: String?
     package var basePort: Int
     package var epoch: UInt64?
@@ -80,7 +80,7 @@ package struct ShardMapGenerator: Sendable {
         )
     }
 
-    /// Nil = a zone or a host would have too many replicas of a shard.
+    /// Places each shard on consecutive nodes. Returns nil if a zone or a host would get too many replicas of a shard.
     private static func stripes(_ nodes: [Placement.Node], _ counts: [Int]) -> [[Int]]? {
         let lists = counts.enumerated().map { shard, count in (0..<count).map { (shard + $0) % nodes.count } }
         let placement = Placement(nodes: nodes, lists: lists, replicas: counts)
