@@ -84,6 +84,11 @@ let package = Package(
             ["CGRPCProto", "CNghttp2", "CProtobufC", "CZlib", "KVCore", "KVWire", "KVEventLoop"],
             resources: [.embedInCode("Resources/services.protoset")]
         ),
+        // The Redis port of a server.
+        .module(
+            "KVRedisPort",
+            ["CKeyValueProto", "CProtobufC", "KVCore", "KVWire", "KVSharding", "KVEventLoop", "KVRedis"]
+        ),
         .module("ShardKVTesting", ["ShardKV"]),
         // Apart from ShardKV, so that only the programs that use ServiceLifecycle build it and its dependencies.
         .module("ShardKVLifecycle", ["ShardKV", .serviceLifecycle]),

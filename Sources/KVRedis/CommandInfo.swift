@@ -5,7 +5,7 @@ package enum SessionCommand: Sendable {
     case scan, keys, dbsize, flushdb, flushall
     case multi, exec, discard, unwatch, subscribe, unsubscribe
     /// The session sends these on to the interpreter, but has work of its own before or after.
-    case ping, watch, blpop, script, evalsha
+    case ping, echo, watch, blpop, script, evalsha
 }
 
 /// A row of the `CommandTable`.

@@ -1,0 +1,48 @@
+internal import KVCore
+internal import KVEventLoop
+internal import KVRedis
+internal import KVWire
+
+/// BLPOP: tries to pop, watches the key from that Run's version on, and tries again after a change.
+struct BlockingPop {
+    private let command: Command
+    private let database: Database
+    private let deadline: MonotonicTime
+    private var client: Client { database.client }
+
+    /// The interpreter checks the arguments, at the first attempt.
+    init(_ info: CommandInfo, _ arguments: Arguments, in database: Database) {
+        command = Command(info, arguments)
+        self.database = database
+        let seconds = Double(arguments[arguments.count - 1].text) ?? 0
+        deadline = seconds > 0 && seconds < 1e12 ? SteadyClock().now + UInt64((seconds * 1000).rounded(.up)) : .max
+    }
+
+    func attempt() {
+        database.run([command], options: RunRequest(withVersion: true)) { response in
+            response.value.withUnsafeBytes { reply in
+                var reader = ReplyReader(reply)
+                guard case .null = reader.next() else { return client.replies.append(reply) }
+                let name = command.words[1]
+                let key = RecordSpace.key.prefix(in: database.partition(slot: name.hashSlot)) + name
+                wait(WatchRequest(key: key, after: response.version, withExisting: response.version.isNone))
+            }
+        }
+    }
+
+    private func wait(_ watch: WatchRequest) {
+        let now = SteadyClock().now
+        guard now < deadline else { return client.reply.nullArray() }
+        var watch = watch
+        watch.waitMilliseconds = Int(clamping: deadline.milliseconds(since: now))
+        client.calls.send(watch, for: .waiting) { result in
+            switch result {
+            case .success(let answer) where !answer.beginAgain && answer.changes.allSatisfy(\.deleted):
+                wait(WatchRequest(key: watch.key, cursor: answer.cursor))
+            case .failure(let error) where error.code != .unavailable:
+                client.fail(ErrorReply(error, mayHaveWritten: false))
+            default: attempt()
+            }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+internal import KVCore
+internal import KVEventLoop
+internal import KVRedis
+internal import KVWire
+
+/// A connection's requests to its node, except for the usual Runs of its `Pipeline`.
+///
+/// A command is under way as long as it has a call here. So each completion either replies or makes another call.
+final class Calls {
+    enum Purpose {
+        /// A step of the current command.
+        case command
+        /// The current command waits for a change. It may be abandoned.
+        case waiting
+        /// Other commands run meanwhile.
+        case subscription
+    }
+
+    private struct Call {
+        let method: Method
+        let payload: [UInt8]
+        let purpose: Purpose
+        /// Until then the call is retried if the node sheds it.
+        let deadline: MonotonicTime
+        let completion: (Result<Bytes, RPCError>) -> Void
+
+        var heldBytes: Int { 512 + 2 * payload.count }
+    }
+
+    /// How long the node retries a request through a failover.
+    static var timeoutMilliseconds: UInt32 { 4000 }
+
+    private var calls: [UInt32: Call] = [:]
+    /// The calls that the node has yet to take, and those that wait for `retryDelayed`.
+    @exclusivity(unchecked) private var ready: ArraySlice<UInt32> = []
+    @exclusivity(unchecked) private var delayed: [UInt32] = []
+    @exclusivity(unchecked) private var cancelled: [UInt32] = []
+    @exclusivity(unchecked) private var blockingCount = 0
+    private var lastID = Pipeline.requestID
+    @exclusivity(unchecked) private(set) var heldBytes = 0
+
+    var isCommandUnderWay: Bool { blockingCount > 0 }
+    var isCommandWaiting: Bool { calls.values.contains { $0.purpose == .waiting } }
+    var hasReady: Bool { !ready.isEmpty }
+    var hasDelayed: Bool { !delayed.isEmpty }
+
+    /// - Returns: the call's id, for `cancel`.
+    @discardableResult
+    func send<Request: RequestMessage>(
+        _ request: Request,
+        for purpose: Purpose = .command,
+        isDelayed: Bool = false,
+        _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
+    ) -> UInt32 {
+        send(Request.method, request.encoded(), for: purpose, isDelayed: isDelayed) { result in
+            completion(Result { () throws(RPCError) in try Request.Response(decoding: result.get()) })
+        }
+    }
+
+    @discardableResult
+    func send(
+        _ method: Method,
+        _ payload: [UInt8],
+        for purpose: Purpose,
+        isDelayed: Bool,
+        _ completion: @escaping (Result<Bytes, RPCError>) -> Void
+    ) -> UInt32 {
+        repeat { lastID &+= 1 } while lastID == Pipeline.requestID || calls[lastID] != nil
+        let deadline = SteadyClock().now + UInt64(Self.timeoutMilliseconds)
+        let call = Call(method: method, payload: payload, purpose: purpose, deadline: deadline, completion: completion)
+        calls[lastID] = call
+        heldBytes += call.heldBytes
+        if purpose != .subscription { blockingCount += 1 }
+        if isDelayed { delayed.append(lastID) } else { ready.append(lastID) }
+        return lastID
+    }
+
+    /// The call's completion will not run.
+    func cancel(_ id: UInt32) {
+        remove(id)
+        ready.removeAll { $0 == id }
+        delayed.removeAll { $0 == id }
+        cancelled.append(id)
+    }
+
+    /// Releases the completions, which refer to the connection.
+    func removeAll() { calls = [:] }
+
+    // MARK: The node's side
+
+    /// Returns the next request, which is valid until it is answered.
+    func peek(connection: UInt64) -> RequestFrame? {
+        guard let id = ready.first, let call = calls[id] else { return nil }
+        return RequestFrame(routing: call.method, id: id, call.payload.stableBytes, connection: connection)
+    }
+
+    func markTaken() { ready.removeFirst() }
+    func takeCancelled() -> [UInt32] { exchange(&cancelled, with: []) }
+    func retryDelayed() { ready += exchange(&delayed, with: []) }
+
+    func complete(_ id: UInt32, with result: Result<Bytes, RPCError>) {
+        guard let call = calls[id] else { return }
+        // Redis clients do not back off and retry by themselves.
+        if case .failure(let error) = result, error.reason == .overloaded, SteadyClock().now < call.deadline {
+            return delayed.append(id)
+        }
+        remove(id)
+        call.completion(result)
+    }
+
+    private func remove(_ id: UInt32) {
+        guard let call = calls.removeValue(forKey: id) else { return }
+        heldBytes -= call.heldBytes
+        if call.purpose != .subscription { blockingCount -= 1 }
+    }
+}
+
+extension RequestFrame {
+    init(routing method: Method, id: UInt32, _ payload: Bytes, connection: UInt64) {
+        let timeout = Calls.timeoutMilliseconds
+        self.init(method: method, requestID: id, timeoutMilliseconds: timeout, payload: payload, connection: connection)
+        isRouted = true
+    }
+}

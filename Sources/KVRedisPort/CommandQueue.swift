@@ -1,0 +1,87 @@
+internal import KVRedis
+internal import KVWire
+
+/// The bytes of a connection's commands, from their arrival until they are answered.
+final class CommandQueue {
+    private let buffer = OutputBuffer(capacity: OutputBuffer.sessionBytes)
+    private let parser = CommandParser()
+    @exclusivity(unchecked) private var start = 0
+    @exclusivity(unchecked) private var progress = CommandParser.Progress()
+    /// The first command has at least this many bytes.
+    @exclusivity(unchecked) private var neededBytes = 1
+    /// The bytes that have arrived since `refuseQueued`; nil if no earlier ones are left.
+    @exclusivity(unchecked) private var bytesSinceRefusal: Int?
+
+    var bytes: Bytes { Bytes(start: buffer.base + start, count: count) }
+    var count: Int { buffer.count - start }
+    var heldBytes: Int { buffer.chargedBytes }
+    var mayHaveCommand: Bool { count >= neededBytes }
+    /// The first command was already queued when an earlier one met an outage.
+    var isFirstRefused: Bool { bytesSinceRefusal != nil }
+
+    func append(_ arrived: Bytes) {
+        if start > count { move(to: 0) }
+        buffer.append(arrived)
+        bytesSinceRefusal? += arrived.count
+    }
+
+    func refuseQueued() { bytesSinceRefusal = count > 0 ? 0 : nil }
+
+    /// Parses the first command. Its arguments are valid until the next call of any function.
+    func first() -> CommandParser.Result {
+        let result = bytes[0] == UInt8(ascii: "*") ? parser.parse(bytes, resuming: &progress) : translateInline()
+        if case .incomplete(let needed) = result { neededBytes = needed }
+        return result
+    }
+
+    /// Parses a later command. Returns nil unless it is a complete array with a name.
+    func command(at offset: Int) -> (arguments: Arguments, length: Int)? {
+        guard offset < count, case .complete(let arguments, let length) = parser.parse(bytes.part(offset..<count)),
+            !arguments.isEmpty
+        else { return nil }
+        return (arguments, length)
+    }
+
+    func removeFirst(bytes removed: Int) {
+        (start, neededBytes) = (start + removed, 1)
+        if let since = bytesSinceRefusal, count <= since { bytesSinceRefusal = nil }
+        guard count == 0 else { return }
+        // The parser keeps the memory of a long command until it has parsed a short one.
+        if heldBytes > 0 { _ = parser.parse(Bytes(literal: "*0\r\n")) }
+        buffer.clear()
+        start = 0
+    }
+
+    /// Replaces the inline commands at the front by arrays, enough of them to fill a Run.
+    private func translateInline() -> CommandParser.Result {
+        var (arrays, length) = ([UInt8](), 0)
+        for _ in 0..<Pipeline.maxCommands where length < count && bytes[length] != UInt8(ascii: "*") {
+            let unsearched = bytes[length...].prefix(InlineCommand.maxBytes).dropFirst(length > 0 ? 0 : neededBytes - 1)
+            guard let end = unsearched.firstIndex(of: UInt8(ascii: "\n")) else { break }
+            guard let words = InlineCommand.words(of: bytes[length..<end]) else {
+                if length > 0 { break }
+                return .malformed("unbalanced quotes in request")
+            }
+            arrays += Command.encode(words)
+            length = end + 1
+        }
+        guard length > 0 else {
+            return count < InlineCommand.maxBytes
+                ? .incomplete(needed: count + 1) : .malformed("too big inline request")
+        }
+        (start, neededBytes) = (start + length, 1)
+        if start < arrays.count { move(to: arrays.count) }
+        start -= arrays.count
+        (buffer.base + start).copyMemory(from: arrays, byteCount: arrays.count)
+        return parser.parse(bytes)
+    }
+
+    private func move(to newStart: Int) {
+        let count = count
+        _ = buffer.reserve(newStart)
+        buffer.commit(newStart)
+        (buffer.base + newStart).copyMemory(from: buffer.base + start, byteCount: count)
+        buffer.truncate(to: newStart + count)
+        start = newStart
+    }
+}

@@ -1,0 +1,240 @@
+internal import KVCore
+internal import KVRedis
+internal import KVWire
+
+/// The slow path to one database, for one command of a client. It hides whether the database is sharded.
+///
+/// A continuation runs only after a success. The first failure becomes the command's reply instead.
+final class Database {
+    /// How many calls of one command are under way at a time.
+    private static let maxParallelCalls = 32
+
+    let client: Client
+    private(set) var number: Int
+    /// Some step of the command has deleted keys.
+    private var hasWritten = false
+    private var callCount = 0
+    private var failure: ErrorReply?
+
+    /// - Throws: if the command is queued behind one that has met an outage.
+    init(_ client: Client, number: Int? = nil) throws(ErrorReply) {
+        if client.queue.isFirstRefused { throw .notExecuted }
+        self.client = client
+        self.number = number ?? client.database
+    }
+
+    var isSharded: Bool { client.port.layouts.isSharded(number) }
+
+    /// Moves on to another database. No call may be under way.
+    func select(_ number: Int) { self.number = number }
+
+    func partition(slot: Int?) -> RedisPartition {
+        isSharded ? RedisPartition(sharded: number, slot: slot) : RedisPartition(whole: number)
+    }
+
+    /// Continues when `isSharded` is up to date.
+    func learnLayout(then next: @escaping () -> Void) { isSharded ? next() : run(Command("ping")) { _ in next() } }
+
+    // MARK: Calls
+
+    /// - Parameter resend: runs if the database turns out to be sharded.
+    func send<Request: RequestMessage>(
+        _ request: Request,
+        writes: Bool = false,
+        resend: (() -> Void)? = nil,
+        then next: @escaping (Request.Response) -> Void
+    ) {
+        callCount += 1
+        client.calls.send(request) { [self] result in
+            switch result {
+            case .success(let response):
+                if writes, (response as? MutationResponse)?.mayHaveDeleted == true { hasWritten = true }
+                if failure == nil { next(response) }
+            case .failure(let error) where error.reason == .shardedDatabase && resend != nil:
+                client.port.layouts.markSharded(number)
+                resend?()
+            case .failure(let error):
+                let reply = ErrorReply(error, mayHaveWritten: writes)
+                failure = reply.isInDoubt ? reply : failure ?? reply
+            }
+            callCount -= 1
+            if let failure { fail(failure) }
+        }
+    }
+
+    /// Replies as soon as all calls of the command have ended.
+    private func fail(_ error: ErrorReply) {
+        failure = failure ?? error
+        if callCount == 0 { client.fail(hasWritten ? error.afterPartialWrite : error) }
+    }
+
+    /// Runs `body` for several items at a time. It must make a call, whose continuation calls `done`.
+    func forEach<Item>(
+        _ items: [Item],
+        _ body: @escaping (Item, _ done: @escaping () -> Void) -> Void,
+        then next: @escaping () -> Void
+    ) {
+        var (waiting, unfinished) = (items[...], items.count)
+        func startOne() {
+            guard let item = waiting.popFirst() else { return }
+            body(item) {
+                unfinished -= 1
+                unfinished == 0 ? next() : startOne()
+            }
+        }
+        if items.isEmpty { next() }
+        for _ in 0..<Self.maxParallelCalls { startOne() }
+    }
+
+    // MARK: Runs
+
+    /// Runs commands in one step.
+    /// - Parameter options: a request with only `watched` or `withVersion` set.
+    func run(_ commands: [Command], options: RunRequest = RunRequest(), then next: @escaping (MutationResponse) -> Void)
+    {
+        var request = options
+        (request.database, request.resp3, request.atomic) = (number, client.resp3, true)
+        request.readOnly = !commands.contains(where: \.info.writes)
+        func submit(_ resolved: [Command]) {
+            request.commands = resolved.flatMap { Command.encode($0.words) }
+            send(
+                request,
+                writes: !request.readOnly,
+                resend: { self.run(commands, options: options, then: next) },
+                then: next
+            )
+        }
+        guard isSharded else { return submit(commands) }
+        let slots = (commands.map(\.slots) + options.watched.map { .one($0.key.hashSlot) }).reduce(Slots.none) {
+            $0.union($1)
+        }
+        guard slots != .several else { return fail(.crossSlot) }
+        request.partition = partition(slot: slots.only).number
+        slots == .none ? submit(commands) : resolveScripts(in: commands, then: submit)
+    }
+
+    /// Runs one command, and continues unless its reply is an error.
+    func run(_ command: Command, then next: @escaping (inout ReplyReader) -> Void) {
+        run([command]) { [self] response in
+            response.value.withUnsafeBytes { reply in
+                var (reader, probe) = (ReplyReader(reply), ReplyReader(reply))
+                if case .error(let text) = probe.next() { fail(ErrorReply(text.text)) } else { next(&reader) }
+            }
+        }
+    }
+
+    /// Runs a command of the client, and replies.
+    func execute(_ command: Command) {
+        let (name, keys) = (command.info.name, Array(command.words.dropFirst()))
+        switch name {
+        case "mget": getValues(of: keys)
+        case "del", "unlink", "exists": sum(name, over: keys, then: client.reply.integer)
+        default: run([command]) { [client] in $0.value.withUnsafeBytes(client.replies.append) }
+        }
+    }
+
+    // MARK: Keys of several slots
+
+    /// Runs a command that counts keys, such as DEL, in each partition, and adds the replies.
+    func sum(_ name: String, over keys: [[UInt8]], then next: @escaping (Int) -> Void) {
+        var total = 0
+        runByPartition(name, keys) { _, reader in
+            if case .integer(let count) = reader.next() { total += count }
+        } then: {
+            next(total)
+        }
+    }
+
+    private func getValues(of keys: [[UInt8]]) {
+        var values = [[UInt8]](repeating: [], count: keys.count)
+        runByPartition("mget", keys) { [client] indices, reader in
+            _ = reader.next()
+            for index in indices { values[index] = Array(reader.skip() ?? .empty) }
+            client.collectedBytes += reader.offset
+        } then: { [client] in
+            client.reply.array(values.count)
+            for value in values { value.withUnsafeBytes(client.replies.append) }
+        }
+    }
+
+    private func runByPartition(
+        _ name: String,
+        _ keys: [[UInt8]],
+        _ collect: @escaping (_ indices: [Int], inout ReplyReader) -> Void,
+        then next: @escaping () -> Void
+    ) {
+        let groups = Dictionary(grouping: keys.indices) { isSharded ? keys[$0].hashSlot : 0 }
+        client.collectedBytes = keys.reduce(0) { $0 + 64 + $1.count }
+        func runGroup(_ indices: [Int], done: @escaping () -> Void) {
+            run(Command(name, indices.map { keys[$0] })) {
+                collect(indices, &$0)
+                done()
+            }
+        }
+        forEach(Array(groups.values), runGroup, then: next)
+    }
+
+    // MARK: Scripts of a sharded database
+
+    /// The scripts are in the partition without a slot. So this stores the source of each EVAL there, and turns each
+    /// EVALSHA into an EVAL.
+    private func resolveScripts(in commands: [Command], then next: @escaping ([Command]) -> Void) {
+        let cache = client.port.scripts
+        var (resolved, misses) = (commands, [(index: Int, key: ScriptCache.Key)]())
+        for (index, command) in commands.enumerated() {
+            guard let sha = command.scriptSHA else { continue }
+            let key = ScriptCache.Key(database: number, sha: sha)
+            if let source = cache.source(of: key) {
+                resolved[index] = command.evaluating(source)
+            } else {
+                misses.append((index, key))
+            }
+        }
+        forEach(misses) { [self] miss, done in
+            let command = commands[miss.index]
+            let isLookup = command.info.session == .evalsha
+            let words = [Array("script".utf8), Array((isLookup ? "show" : "load").utf8), command.words[1]]
+            var request = RunRequest(database: number, commands: Command.encode(words), readOnly: isLookup)
+            request.partition = partition(slot: nil).number
+            // A token that may only read cannot store a script.
+            if !isLookup, !command.info.writes { request.readOnly = true }
+            send(request) { response in
+                let found = response.value.withUnsafeBytes { reply -> [UInt8]? in
+                    var reader = ReplyReader(reply)
+                    return if case .bulk(let text) = reader.next() { isLookup ? Array(text) : words[2] } else { nil }
+                }
+                if let found { cache.insert(found, for: miss.key) }
+                self.client.collectedBytes += found?.count ?? 0
+                resolved[miss.index] = command.evaluating(found)
+                done()
+            }
+        } then: { [self] in
+            guard resolved.reduce(0, { $0 + $1.heldBytes }) <= Limits.largestPayloadBytes else {
+                return fail(ErrorReply("ERR the transaction is too large with the sources of its scripts: split it"))
+            }
+            next(resolved)
+        }
+    }
+}
+
+extension MutationResponse {
+    /// Whether this response to a Delete, or to a Run of DEL, reports success. An error or a nil of BLPOP does not.
+    fileprivate var mayHaveDeleted: Bool { value.isEmpty || value[0] == UInt8(ascii: ":") }
+}
+
+extension Command {
+    /// Nil unless the command runs a script.
+    fileprivate var scriptSHA: [UInt8]? {
+        guard case .counted = info.keys else { return nil }
+        return info.session == .evalsha ? words[1] : words[1].withUnsafeBytes(\.sha1Hex)
+    }
+
+    /// Turns an EVALSHA into an EVAL. Without a source, it gets a digest that no script has, and so the reply NOSCRIPT.
+    fileprivate func evaluating(_ source: [UInt8]?) -> Command {
+        guard info.session == .evalsha else { return self }
+        guard let source else {
+            return Command(info.name, [Array(repeating: UInt8(ascii: "0"), count: 40)] + words[2...])
+        }
+        return Command(info.writes ? "eval" : "eval_ro", [source] + words[2...])
+    }
+}

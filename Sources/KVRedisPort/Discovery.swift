@@ -1,0 +1,162 @@
+internal import KVRedis
+package import KVSharding
+internal import KVWire
+internal import Synchronization
+
+/// What one node knows about the Redis ports of its cluster, and about the replicas of one shard.
+package struct RedisTopology: Sendable {
+    let node: String
+    let members: [String]
+    let addresses: [String: NodeAddress]
+
+    /// - Parameters:
+    ///   - node: the name of this node.
+    ///   - members: the names of the shard's nodes, the primary first.
+    ///   - addresses: the Redis ports of the nodes that have one, by name.
+    package init(node: String, members: [String], addresses: [String: NodeAddress]) {
+        self.node = node
+        self.members = members
+        self.addresses = addresses
+    }
+}
+
+/// Answers SENTINEL and CLUSTER. Every node executes every command, so an outdated answer costs only a hop.
+final class Discovery: Sendable {
+    private struct Server {
+        let name: String
+        let address: NodeAddress
+
+        /// 40 hexadecimal digits, as clients expect.
+        var id: String { String(decoding: Array(name.utf8).withUnsafeBytes(\.sha1Hex), as: UTF8.self) }
+    }
+
+    private static let databaseNames = (0..<RedisPartition.databaseCount).map { "db\($0)" }
+    private static let standardNames = databaseNames + ["mymaster"]
+    private static let (maxAliases, maxAliasBytes) = (64, 256)
+    private static let lastSlot = RedisPartition.slotCount - 1
+
+    private let topologyOfKey: @Sendable ([UInt8]) -> RedisTopology
+    /// The other names of masters that clients have asked for, the latest last. They all mean database 0.
+    private let aliases = Mutex<[String]>([])
+
+    init(_ topologyOfKey: @escaping @Sendable ([UInt8]) -> RedisTopology) { self.topologyOfKey = topologyOfKey }
+
+    func topology(of database: Int) -> RedisTopology { topologyOfKey(RedisPartition(whole: database).tag) }
+
+    /// The address of each database's master.
+    var masters: [NodeAddress?] { Self.databaseNames.indices.map { try? servers(in: topology(of: $0))[0].address } }
+
+    func masterNames(of database: Int) -> [String] {
+        [Self.databaseNames[database]] + (database == 0 ? ["mymaster"] + aliases.withLock { $0 } : [])
+    }
+
+    /// The master, then the replicas. This node stands in if no member has a Redis port.
+    private func servers(in topology: RedisTopology) throws(ErrorReply) -> [Server] {
+        for names in [topology.members, [topology.node]] {
+            let servers = names.compactMap { name in topology.addresses[name].map { Server(name: name, address: $0) } }
+            if !servers.isEmpty { return servers }
+        }
+        throw ErrorReply("LOADING this node is starting")
+    }
+
+    // MARK: Sentinel
+
+    func sentinel(_ arguments: Arguments) throws(ErrorReply) -> Reply {
+        if arguments.count == 2, arguments[1].spells("masters") {
+            return .array(try Self.databaseNames.indices.flatMap(masterNames).map(describeMaster))
+        }
+        guard arguments.count == 3 else { throw .unknownSubcommand(arguments) }
+        let name = arguments[2].text
+        remember(name)
+        let topology = topology(ofMaster: name)
+        let servers = try servers(in: topology)
+        let master = servers[0].address
+        switch arguments[1] {
+        case "get-master-addr-by-name": return [.text(master.host), "\(master.port)"]
+        case "master": return try describeMaster(name)
+        case "replicas", "slaves":
+            let link: [(String, Reply)] = [
+                ("master-link-status", "ok"), ("master-host", .text(master.host)), ("master-port", "\(master.port)"),
+            ]
+            return .array(servers.dropFirst().map { .map(fields(of: $0, name: "\($0.address)", role: "slave") + link) })
+        case "sentinels":
+            let others = topology.addresses.filter { $0.key != topology.node }.map(Server.init)
+            return .array(
+                others.sorted { $0.name < $1.name }.map { .map(fields(of: $0, name: $0.id, role: "sentinel")) }
+            )
+        default: throw .unknownSubcommand(arguments)
+        }
+    }
+
+    private func topology(ofMaster name: String) -> RedisTopology {
+        topology(of: Self.databaseNames.firstIndex(of: name) ?? 0)
+    }
+
+    private func remember(_ name: String) {
+        guard name.utf8.count <= Self.maxAliasBytes, !Self.standardNames.contains(name) else { return }
+        aliases.withLock { $0 = ($0.filter { $0 != name } + [name]).suffix(Self.maxAliases) }
+    }
+
+    private func describeMaster(_ name: String) throws(ErrorReply) -> Reply {
+        let topology = topology(ofMaster: name)
+        let servers = try servers(in: topology)
+        let counts: [(String, Reply)] = [
+            ("num-slaves", "\(servers.count - 1)"), ("num-other-sentinels", "\(topology.addresses.count - 1)"),
+            ("quorum", "1"),
+        ]
+        return .map(fields(of: servers[0], name: name, role: "master") + counts)
+    }
+
+    private func fields(of server: Server, name: String, role: Reply) -> [(String, Reply)] {
+        [
+            ("name", .text(name)), ("ip", .text(server.address.host)), ("port", "\(server.address.port)"),
+            ("runid", .text(server.id)), ("flags", role), ("role-reported", role),
+        ]
+    }
+
+    // MARK: Cluster
+
+    /// Shows one range of slots, at the replicas of database 0.
+    func cluster(_ arguments: Arguments) throws(ErrorReply) -> Reply {
+        let topology = topology(of: 0)
+        let servers = try servers(in: topology)
+        let range: [Reply] = [0, .integer(Self.lastSlot)]
+        switch (arguments[1], arguments.count) {
+        case ("keyslot", 3): return .integer(HashSlot.of(key: arguments[2]))
+        case ("slots", 2):
+            return [.array(range + servers.map { [.text($0.address.host), .integer($0.address.port), .text($0.id)] })]
+        case ("shards", 2):
+            let nodes = servers.enumerated().map { index, server -> Reply in
+                [
+                    "id": .text(server.id), "port": .integer(server.address.port), "ip": .text(server.address.host),
+                    "endpoint": .text(server.address.host), "role": index == 0 ? "master" : "replica",
+                    "replication-offset": 1, "health": "online",
+                ]
+            }
+            return [["slots": .array(range), "nodes": .array(nodes)]]
+        case ("nodes", 2): return .verbatim(nodeLines(servers, topology))
+        case ("info", 2):
+            let slots = RedisPartition.slotCount
+            let fields = [
+                "state:ok", "slots_assigned:\(slots)", "slots_ok:\(slots)", "slots_pfail:0", "slots_fail:0",
+                "known_nodes:\(servers.count)", "size:1", "current_epoch:1", "my_epoch:1",
+            ]
+            return .verbatim(fields.map { "cluster_\($0)\r\n" }.joined())
+        default: throw .unknownSubcommand(arguments)
+        }
+    }
+
+    /// Clients look for a line with `myself`, so this node appears even if it has no replica of database 0.
+    private func nodeLines(_ members: [Server], _ topology: RedisTopology) -> String {
+        var servers = members
+        if !servers.contains(where: { $0.name == topology.node }), let address = topology.addresses[topology.node] {
+            servers.append(Server(name: topology.node, address: address))
+        }
+        return servers.enumerated().map { index, server in
+            let myself = server.name == topology.node ? "myself," : ""
+            let (role, slots) = index == 0 ? ("master -", " 0-\(Self.lastSlot)") : ("slave \(members[0].id)", "")
+            return
+                "\(server.id) \(server.address.host):\(server.address.port)@0 \(myself)\(role) 0 0 1 connected\(slots)\n"
+        }.joined()
+    }
+}

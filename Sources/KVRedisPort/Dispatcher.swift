@@ -1,0 +1,104 @@
+internal import KVRedis
+internal import KVWire
+
+/// Executes the commands that cannot take the fast path, and knows which ones the connection's mode allows.
+final class Dispatcher {
+    let subscriptions: Subscriptions
+    private let client: Client
+    private let transaction: Transaction
+
+    init(_ client: Client, limit: RequestLimit) {
+        self.client = client
+        subscriptions = Subscriptions(client)
+        transaction = Transaction(client, limit: limit)
+    }
+
+    var heldBytes: Int { transaction.heldBytes }
+    var allowsFastPath: Bool { client.isKnown && !transaction.isOpen && !isSubscriber && !client.queue.isFirstRefused }
+
+    /// RESP2 cannot tell replies from messages, so a subscriber has only a few commands.
+    private var isSubscriber: Bool { !subscriptions.isEmpty && !client.resp3 }
+
+    /// Replies to a command, or begins the calls that will.
+    /// - Parameter info: nil if the command is unknown.
+    func dispatch(_ info: CommandInfo?, _ arguments: Arguments) {
+        // A web page can make a browser send an HTTP request here, with commands in its body.
+        if arguments[0].spells("post") || arguments[0].spells("host:") {
+            return client.close(with: ErrorReply("ERR Protocol error: this port speaks RESP, not HTTP"))
+        }
+        do throws(ErrorReply) {
+            guard let info else { throw ErrorReply(CommandTable.unknownCommandError(arguments)) }
+            try admit(info, arguments)
+            if transaction.isOpen, ![.multi, .exec, .discard, .watch, .quit, .reset].contains(info.session) {
+                try transaction.enqueue(info, arguments)
+            } else {
+                execute(info, arguments)
+            }
+        } catch {
+            transaction.noteRejectedCommand()
+            client.fail(error)
+        }
+    }
+
+    private func admit(_ info: CommandInfo, _ arguments: Arguments) throws(ErrorReply) {
+        guard info.accepts(argumentCount: arguments.count) else { throw ErrorReply(info.arityError) }
+        if ![.auth, .hello, .quit, .reset].contains(info.session) { try client.requireToken() }
+        if isSubscriber, ![.subscribe, .unsubscribe, .ping, .quit, .reset].contains(info.session) {
+            throw ErrorReply(
+                "ERR Can't execute '\(info.name)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are "
+                    + "allowed in this context"
+            )
+        }
+    }
+
+    private func execute(_ info: CommandInfo, _ arguments: Arguments) {
+        let (connection, reply) = (ConnectionCommands(client), client.reply)
+        do throws(ErrorReply) {
+            switch info.session {
+            case .auth: try connection.auth(arguments)
+            case .hello: try connection.hello(arguments)
+            case .select: try connection.select(arguments)
+            case .client: try connection.client(arguments)
+            case .ping where arguments.count > 2: throw ErrorReply(info.arityError)
+            case .ping: connection.ping(arguments.dropFirst().first, isSubscriber: isSubscriber)
+            case .echo: reply.bulk(arguments[1])
+            case .readonly, .readwrite: reply.ok()
+            case .quit: connection.quit()
+            case .reset: reset()
+
+            case .command: try Introspection(client).command(arguments)
+            case .info: Introspection(client).info(arguments)
+            case .role: Introspection(client).role()
+            case .config: try Introspection(client).config(arguments)
+            case .wait: try Introspection(client).wait(arguments)
+            case .sentinel: try client.port.discovery.sentinel(arguments).write(to: reply)
+            case .cluster: try client.port.discovery.cluster(arguments).write(to: reply)
+
+            case .multi: try transaction.begin()
+            case .discard: try transaction.discard()
+            case .watch: try transaction.watch(arguments)
+            case .unwatch: transaction.unwatch()
+            case .exec: try transaction.commit(executingLocally: execute)
+
+            case .scan: try Scans(Database(client)).scan(arguments)
+            case .keys: try Scans(Database(client)).keys(matching: arguments[1])
+            case .dbsize: try Scans(Database(client)).count()
+            case .flushdb, .flushall: try Scans(Database(client)).flush(arguments, all: info.session == .flushall)
+            case .script where arguments[1].spells("flush"): try Scans(Database(client)).flushScripts(arguments)
+
+            case .subscribe:
+                subscriptions.subscribe(to: arguments.dropFirst().map(Array.init)[...], try Database(client))
+            case .unsubscribe: subscriptions.unsubscribe(from: arguments.dropFirst().map(Array.init))
+            case .blpop: try BlockingPop(info, arguments, in: Database(client)).attempt()
+            case .script, .evalsha, nil: try Database(client).execute(Command(info, arguments))
+            }
+        } catch { client.fail(error) }
+    }
+
+    private func reset() {
+        transaction.reset()
+        subscriptions.removeAll()
+        client.reset()
+        client.reply.status("RESET")
+    }
+}

@@ -1,0 +1,50 @@
+internal import KVRedis
+internal import KVWire
+
+/// An error as a Redis client gets it.
+struct ErrorReply: Error {
+    /// Begins with the error's code.
+    private(set) var text: String
+    /// The shard did not answer in time. The commands that are queued behind this one must not run.
+    private(set) var isOutage = false
+    /// The command may have written.
+    private(set) var isInDoubt = false
+
+    init(_ text: String) { self.text = text }
+
+    /// - Parameter mayHaveWritten: the failed command was a write.
+    init(_ error: RPCError, mayHaveWritten: Bool) {
+        let code: String
+        switch (error.code, error.reason) {
+        case (_, .indeterminate), (.unknown, _), (.deadlineExceeded, _), (.cancelled, _), (.internal, _):
+            (code, isOutage, isInDoubt) = (mayHaveWritten ? "INDETERMINATE" : "TRYAGAIN", true, mayHaveWritten)
+        case (.unavailable, _), (_, .overloaded), (_, .notHosted), (_, .wrongView), (_, .tooOld):
+            (code, isOutage) = ("TRYAGAIN", true)
+        case (_, .memoryFull): code = "OOM"
+        case (.permissionDenied, _): code = "NOPERM"
+        case (.unauthenticated, _): code = "NOAUTH"
+        default: code = "ERR"
+        }
+        text = "\(code) \(error.message)"
+    }
+
+    /// The reply of a command with several steps, if one has written and another one has this error.
+    var afterPartialWrite: Self {
+        var reply = self
+        if !isInDoubt { reply.text = "INDETERMINATE the command was executed only in part: \(text)" }
+        return reply
+    }
+
+    static let syntax = Self("ERR syntax error")
+    static let notAnInteger = Self("ERR value is not an integer or out of range")
+    static let crossSlot = Self("CROSSSLOT Keys in request don't hash to the same slot")
+    static let notExecuted = Self("TRYAGAIN not executed, because an earlier command of this pipeline has failed")
+
+    static func unknownSubcommand(_ arguments: Arguments) -> Self {
+        let name = String(decoding: arguments[1].prefix(128), as: UTF8.self)
+        return Self(
+            "ERR unknown subcommand '\(name)' or wrong number of arguments: docs/redis.md lists what ShardKV supports "
+                + "of \(arguments[0].text.uppercased())"
+        )
+    }
+}

@@ -1,0 +1,93 @@
+internal import KVRedis
+internal import KVWire
+
+/// The commands by which clients learn what kind of server they have. Every node presents itself as a master.
+struct Introspection {
+    /// The release of Redis whose options and errors the commands have.
+    static let redisVersion = "7.0.15"
+
+    private static let settings = [
+        ("databases", "\(RedisPartition.databaseCount)"), ("maxmemory-policy", "noeviction"), ("timeout", "0"),
+        ("notify-keyspace-events", ""), ("save", ""), ("appendonly", "no"),
+    ]
+
+    private let client: Client
+
+    init(_ client: Client) { self.client = client }
+
+    private var replicaCount: Int { max(0, client.port.discovery.topology(of: client.database).members.count - 1) }
+
+    func info(_ arguments: Arguments) {
+        let sections = [
+            (
+                "Server",
+                ["redis_version:\(Self.redisVersion)", "server_name:shardkv", "redis_mode:standalone", "arch_bits:64"]
+            ),
+            ("Memory", ["maxmemory_policy:noeviction"]),
+            ("Persistence", ["loading:0"]),
+            ("Replication", ["role:master", "connected_slaves:0"]),
+            ("Cluster", ["cluster_enabled:0"]),
+            ("Keyspace", []),
+        ]
+        let wanted = Set(arguments.dropFirst().map { $0.text.lowercased() })
+        let wantsAll = wanted.isEmpty || !wanted.isDisjoint(with: ["all", "default", "everything"])
+        let texts = sections.filter { wantsAll || wanted.contains($0.0.lowercased()) }.map { name, fields in
+            (["# \(name)"] + fields).map { $0 + "\r\n" }.joined()
+        }
+        client.reply.verbatim(texts.joined(separator: "\r\n"))
+    }
+
+    func role() { Reply.array(["master", 0, []]).write(to: client.reply) }
+
+    /// All replicas have every acknowledged write, so there is nothing to wait for.
+    func wait(_ arguments: Arguments) throws(ErrorReply) {
+        guard arguments[1].integer != nil, arguments[2].integer != nil else { throw .notAnInteger }
+        client.reply.integer(replicaCount)
+    }
+
+    func config(_ arguments: Arguments) throws(ErrorReply) {
+        guard arguments[1].spells("get"), (3...64).contains(arguments.count) else {
+            throw .unknownSubcommand(arguments)
+        }
+        let patterns = arguments.dropFirst(2).compactMap { Array($0.text.lowercased().utf8).withUnsafeBytes(Glob.init) }
+        let found = Self.settings.filter { name, _ in patterns.contains { Array(name.utf8).withUnsafeBytes($0.matches) }
+        }
+        Reply.map(found.map { ($0, .text($1)) }).write(to: client.reply)
+    }
+
+    func command(_ arguments: Arguments) throws(ErrorReply) {
+        let reply: Reply
+        switch (arguments.count > 1 ? arguments[1] : Bytes(literal: "info"), arguments.count) {
+        case ("count", 2): reply = .integer(CommandTable.all.count)
+        case ("list", 2): reply = .array(CommandTable.all.map { .text($0.name) })
+        case ("info", ...2): reply = .array(CommandTable.all.map(Self.describe))
+        case ("info", ...1024):
+            reply = .array(arguments.dropFirst(2).map { CommandTable.find(name: $0).map(Self.describe) ?? .null })
+        case ("getkeys", 3...): return try listKeys(of: arguments.rebased(2..<arguments.count))
+        default: throw .unknownSubcommand(arguments)
+        }
+        reply.write(to: client.reply)
+    }
+
+    private func listKeys(of command: Arguments) throws(ErrorReply) {
+        guard let info = CommandTable.find(name: command[0]) else { throw ErrorReply("ERR Invalid command specified") }
+        guard info.accepts(argumentCount: command.count) else {
+            throw ErrorReply("ERR Invalid number of arguments specified for command")
+        }
+        if case .none = info.keys { throw ErrorReply("ERR The command has no key arguments") }
+        client.reply.array(Array(info.keyIndices(in: command)).count)
+        info.forEachKey(in: command, client.reply.bulk)
+    }
+
+    private static func describe(_ info: CommandInfo) -> Reply {
+        let access = Reply.status(info.writes ? "write" : "readonly")
+        let flagsAndKeys: [Reply] =
+            switch info.keys {
+            case .none: [info.writes ? [access] : [], 0, 0, 0]
+            case .through(let last, let step): [[access], 1, .integer(last), .integer(step)]
+            case .counted: [[access, .status("movablekeys")], 0, 0, 0]
+            }
+        // It has no ACL categories, tips, key specifications or subcommands.
+        return .array([.text(info.name), .integer(info.arity)] + flagsAndKeys + Array(repeating: [], count: 4))
+    }
+}

@@ -1,0 +1,117 @@
+internal import CKeyValueProto
+internal import CProtobufC
+internal import KVRedis
+internal import KVWire
+
+/// The fast path: sends the data commands at the front of a client's queue as one Run, without allocating.
+///
+/// One Run is under way at a time, which keeps the order of Redis. Its commands stay in the queue until they are
+/// answered, so those that did not run simply begin the next Run.
+final class Pipeline {
+    private struct Batch {
+        var count = 1
+        var bytes: Int
+        var writes: Bool
+    }
+
+    static var requestID: UInt32 { 0 }
+    static var maxCommands: Int { 128 }
+    /// Only a Run of one command is larger.
+    private static var maxBytes: Int { 256 << 10 }
+
+    private let client: Client
+    private let request = OutputBuffer(capacity: OutputBuffer.sessionBytes)
+    @exclusivity(unchecked) private var batch: Batch?
+    /// This many commands get a Run each, because the node has refused them as a whole.
+    @exclusivity(unchecked) private var isolatedCount = 0
+    /// The node has yet to take the request.
+    @exclusivity(unchecked) private(set) var isReady = false
+
+    init(_ client: Client) { self.client = client }
+
+    var isUnderWay: Bool { batch != nil }
+    var heldBytes: Int { request.chargedBytes }
+    var frame: RequestFrame {
+        RequestFrame(routing: .run, id: Self.requestID, request.bytes, connection: client.number)
+    }
+
+    func markTaken() { isReady = false }
+
+    /// Begins a Run with the queue's first command, and those behind it that can join.
+    /// - Returns: the number of commands; 0 if the first one needs the slow path.
+    func begin(with info: CommandInfo, _ arguments: Arguments, length: Int, maxRequestBytes: Int) -> Int {
+        let isSharded = client.port.layouts.isSharded(client.database)
+        guard let partition = partition(of: info, arguments, isSharded: isSharded) else { return 0 }
+        var batch = Batch(bytes: length, writes: info.writes)
+        while isolatedCount == 0, batch.count < Self.maxCommands, let next = client.queue.command(at: batch.bytes),
+            batch.bytes + next.length <= min(Self.maxBytes, maxRequestBytes),
+            let info = CommandTable.find(name: next.arguments[0]),
+            self.partition(of: info, next.arguments, isSharded: isSharded) == partition
+        {
+            batch = Batch(count: batch.count + 1, bytes: batch.bytes + next.length, writes: batch.writes || info.writes)
+        }
+        if isolatedCount > 0 { isolatedCount -= 1 }
+        pack(batch, partition: partition)
+        (self.batch, isReady) = (batch, true)
+        return batch.count
+    }
+
+    /// Returns the value of `RunRequest.partition`, or nil if the command needs the slow path.
+    private func partition(of info: CommandInfo, _ arguments: Arguments, isSharded: Bool) -> Int? {
+        guard info.session == nil || info.session == .evalsha else { return nil }
+        guard isSharded else { return 0 }
+        guard info.group != .scripts, case let slots = Slots(of: info, arguments), slots != .several else { return nil }
+        return RedisPartition(sharded: client.database, slot: slots.only).number
+    }
+
+    private func pack(_ batch: Batch, partition: Int) {
+        var message = Kv__RunRequest()
+        kv__run_request__init(&message)
+        message.database = UInt32(client.database)
+        message.partition = UInt32(partition)
+        message.commands = ProtobufCBinaryData(viewing: client.queue.bytes.part(0..<batch.bytes))
+        message.resp3 = client.resp3 ? 1 : 0
+        message.read_only = batch.writes ? 0 : 1
+        let room = request.reserve(batch.bytes + 32).assumingMemoryBound(to: UInt8.self)
+        request.commit(kv__run_request__pack(&message, room))
+    }
+
+    // MARK: Responses
+
+    func complete(with result: Result<Bytes, RPCError>) {
+        guard case .failure(let error) = result, error.reason == .overloaded else { return finish(with: result) }
+        client.calls.send(.run, Array(request.bytes), for: .command, isDelayed: true, finish)
+    }
+
+    private func finish(with result: Result<Bytes, RPCError>) {
+        guard let batch = batch.take() else { return }
+        request.clear()
+        switch result {
+        case .failure(let error): fail(batch, error)
+        case .success(let payload):
+            let isValid = Kv__WriteResponse.withUnpacked(payload) { response in
+                client.replies.append(response.value.view)
+                guard response.counter > 0 else { return client.queue.removeFirst(bytes: batch.bytes) }
+                removeCommands(batch.count - Int(response.counter)) { _ in }
+            }
+            if !isValid { fail(batch, RPCError(.internal, "the node's response is malformed")) }
+        }
+    }
+
+    private func fail(_ batch: Batch, _ error: RPCError) {
+        if error.reason == .shardedDatabase { return client.port.layouts.markSharded(client.database) }
+        // Nothing has run, and perhaps only one command is at fault.
+        if batch.count > 1, !ErrorReply(error, mayHaveWritten: true).isOutage { return isolatedCount = batch.count }
+        removeCommands(batch.count) {
+            client.fail(ErrorReply(error, mayHaveWritten: CommandTable.find(name: $0[0])?.writes == true))
+        }
+    }
+
+    private func removeCommands(_ count: Int, _ body: (Arguments) -> Void) {
+        for _ in 0..<max(0, count) {
+            guard let command = client.queue.command(at: 0) else { return }
+            body(command.arguments)
+            client.queue.removeFirst(bytes: command.length)
+        }
+    }
+}

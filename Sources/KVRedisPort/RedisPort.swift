@@ -1,0 +1,22 @@
+package import KVEventLoop
+package import KVWire
+
+/// The Redis protocol, RESP2 and RESP3. Its requests are routed: any node answers them for the whole cluster.
+package struct RedisPort: Port {
+    let discovery: Discovery
+    let layouts = DatabaseLayouts()
+    let scripts = ScriptCache()
+
+    /// - Parameter topology: returns the nodes of the shard that has a key. Any thread may call it.
+    package init(topology: @escaping @Sendable (_ key: [UInt8]) -> RedisTopology) {
+        discovery = Discovery(topology)
+    }
+
+    package func makeSession(
+        connection: UInt64,
+        authenticator: (any Authenticator)?,
+        configuration: ServerConfiguration
+    ) -> any PortSession {
+        RedisSession(Client(number: connection, port: self, authenticator: authenticator), configuration)
+    }
+}

@@ -1,0 +1,162 @@
+internal import KVCore
+internal import KVEventLoop
+internal import KVRedis
+internal import KVWire
+
+/// One connection of the Redis port, without I/O. It decides when the next command may run, and applies the limits.
+/// Data commands go to its `Pipeline`, and all others to its `Dispatcher`.
+final class RedisSession: PortSession {
+    private static var maxAnonymousBytes: Int { 2048 }
+    /// Reading pauses while this many bytes are queued behind a command that is under way.
+    private static var maxBacklogBytes: Int { 1 << 20 }
+    /// The same while the client reads no replies. Many clients send a whole pipeline before they read.
+    private static var maxPipelineBytes: Int { 64 << 20 }
+
+    private let client: Client
+    private let pipeline: Pipeline
+    private let dispatcher: Dispatcher
+    private let configuration: ServerConfiguration
+    @exclusivity(unchecked) private var commandsInTurn = 0
+    /// The client has closed its side, or the server drains. The commands in the queue are the last ones.
+    @exclusivity(unchecked) private var hasInputEnded = false
+    @exclusivity(unchecked) private var hasMoved = false
+    @exclusivity(unchecked) private var receivedBytes = 0
+    /// When the incomplete first command is too slow, unless `receivedBytes` has reached this value.
+    @exclusivity(unchecked) private var stall: (deadline: MonotonicTime, receivedBytes: Int)?
+
+    init(_ client: Client, _ configuration: ServerConfiguration) {
+        self.client = client
+        self.configuration = configuration
+        pipeline = Pipeline(client)
+        dispatcher = Dispatcher(client, limit: configuration.requestLimit)
+    }
+
+    deinit { client.calls.removeAll() }
+
+    private var isBusy: Bool { pipeline.isUnderWay || client.calls.isCommandUnderWay }
+    private var canBeginCommand: Bool { client.queue.mayHaveCommand && !isBusy && !client.isClosing }
+
+    // MARK: Commands
+
+    func receive(_ bytes: Bytes, now: MonotonicTime) {
+        (receivedBytes, hasMoved) = (receivedBytes + bytes.count, true)
+        if !hasInputEnded { client.queue.append(bytes) }
+    }
+
+    func wantsInput(hasUnsentOutput: Bool) -> Bool {
+        if hasInputEnded { return false }
+        if hasUnsentOutput { return client.isKnown && client.queue.count < Self.maxPipelineBytes }
+        return client.queue.count < Self.maxBacklogBytes || !isBusy
+    }
+
+    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime) -> Int {
+        while !client.isClosing, client.replies.count < configuration.outputLimitBytes {
+            if let request = pipeline.isReady ? pipeline.frame : client.calls.peek(connection: client.number) {
+                requests.initializeElement(at: 0, to: request)
+                return 1
+            }
+            guard canBeginCommand, commandsInTurn < configuration.maxRequestsPerTurn else { break }
+            beginCommand()
+        }
+        return 0
+    }
+
+    private func beginCommand() {
+        let limit = client.isKnown ? configuration.requestLimit.bytes : Self.maxAnonymousBytes
+        switch client.queue.first() {
+        case .malformed(let reason): client.close(with: ErrorReply("ERR Protocol error: \(reason)"))
+        case .incomplete(let length) where length > limit, .complete(_, let length) where length > limit:
+            let problem = client.isKnown ? "ERR Protocol error: a command" : "NOAUTH Before AUTH, a command"
+            client.close(with: ErrorReply("\(problem) may have \(limit) bytes, and this one has \(length) or more"))
+        case .incomplete: break
+        case .complete(let arguments, let length):
+            stall = nil
+            let info = arguments.first.flatMap(CommandTable.find)
+            if let info, dispatcher.allowsFastPath {
+                let count = pipeline.begin(with: info, arguments, length: length, maxRequestBytes: limit)
+                if count > 0 { return commandsInTurn += count }
+            }
+            if !arguments.isEmpty { dispatcher.dispatch(info, arguments) }
+            client.queue.removeFirst(bytes: length)
+            commandsInTurn += 1
+        }
+    }
+
+    func removeRequests(_ count: Int) { pipeline.isReady ? pipeline.markTaken() : client.calls.markTaken() }
+    func takeCancelled() -> [UInt32] { client.calls.takeCancelled() }
+
+    func deliver(_ frames: Bytes) {
+        var rest = frames
+        while !client.isClosing, case .frame(let header, let payload) = FrameParser.next(rest, maxPayloadBytes: .max) {
+            rest = rest.part(FrameHeader.byteCount + payload.count..<rest.count)
+            let result: Result<Bytes, RPCError> =
+                header.code == 0 ? .success(payload) : .failure(RPCError(header: header, payload: payload))
+            if header.requestID == Pipeline.requestID {
+                pipeline.complete(with: result)
+            } else {
+                client.calls.complete(header.requestID, with: result)
+            }
+        }
+        hasMoved = true
+    }
+
+    func write(to output: OutputBuffer, limit: Int) -> Bool {
+        if receivedBytes > 0 { output.append(client.replies.bytes) }
+        client.replies.clear()
+        commandsInTurn = 0
+        if !isBusy { client.collectedBytes = 0 }
+        return canBeginCommand || pipeline.isReady || client.calls.hasReady
+    }
+
+    // MARK: Limits
+
+    var heldBytes: Int {
+        client.queue.heldBytes + client.replies.chargedBytes + client.calls.heldBytes + client.collectedBytes
+            + pipeline.heldBytes + dispatcher.heldBytes
+    }
+
+    func takeProgress() -> Bool { exchange(&hasMoved, with: false) }
+
+    /// A connection pool may open a connection long before its first command.
+    var isEstablished: Bool { client.isKnown }
+    var isAnonymous: Bool { !client.isKnown }
+    func reviewAccess() { client.reviewAccess() }
+
+    func noteMissingTLS() {
+        client.close(with: ErrorReply("ERR this port requires TLS: connect with rediss://, or redis-cli --tls"))
+    }
+
+    var needsTimer: Bool { client.calls.hasDelayed || dispatcher.subscriptions.followsPrimaries }
+
+    func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
+        client.calls.retryDelayed()
+        dispatcher.subscriptions.announceNewPrimaries()
+        let period = max(1, configuration.frameTimeoutMilliseconds)
+        if let stall, now >= stall.deadline, receivedBytes < stall.receivedBytes {
+            client.close(with: ErrorReply("ERR the rest of the command did not arrive in time"))
+        } else if client.queue.count > 0, !client.queue.mayHaveCommand, now >= stall?.deadline ?? .zero {
+            stall = (now + period, receivedBytes + max(1, configuration.leastBytesPerSecond * Int(period) / 1000))
+        }
+        // Align the checks of all connections.
+        return stall?.deadline ?? MonotonicTime(milliseconds: (now.milliseconds / period + 1) * period)
+    }
+
+    // MARK: The end
+
+    var hasOpenCalls: Bool { isBusy || canBeginCommand }
+    var isOver: Bool { client.isClosing || hasInputEnded && (!hasOpenCalls || client.calls.isCommandWaiting) }
+
+    func setServing(_ isServing: Bool) {}
+    func beginDraining() { hasInputEnded = true }
+
+    func finishAfterEndOfInput() -> Bool {
+        hasInputEnded = true
+        return hasOpenCalls
+    }
+
+    func abort() {
+        // The client would take an error for the reply to a command that may still be executed.
+        let error = ErrorReply("ERR max number of clients reached, or --max-connection-memory is exhausted")
+        client.close(with: isBusy ? nil : error)
+    }
+}

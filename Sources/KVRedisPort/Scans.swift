@@ -1,0 +1,159 @@
+internal import KVCore
+internal import KVRedis
+internal import KVWire
+
+/// The commands that go through all keys of a database, a page of the node's Scan at a time.
+struct Scans {
+    private typealias Page = (keys: [[UInt8]], cursor: UInt64)
+
+    private static let pageBytes = 32 << 10
+    /// One SCAN reads so many pages at most. Many pages of a sharded database are empty.
+    private static let maxPagesPerScan = 32
+
+    private let database: Database
+    private var client: Client { database.client }
+
+    init(_ database: Database) { self.database = database }
+
+    // MARK: Reading
+
+    func scan(_ arguments: Arguments) throws(ErrorReply) {
+        guard let cursor = UInt64(arguments[1].text), cursor < 1 << 53 else { throw ErrorReply("ERR invalid cursor") }
+        var (pattern, count, type) = (Glob?.none, 10, String?.none)
+        var options = arguments.dropFirst(2)
+        while let option = options.popFirst() {
+            guard let value = options.popFirst() else { throw .syntax }
+            switch option {
+            case "match": pattern = try Self.glob(value)
+            case "type": type = value.text.lowercased()
+            case "count":
+                guard let number = value.integer else { throw .notAnInteger }
+                guard number > 0 else { throw .syntax }
+                count = min(number, 10_000)
+            default: throw .syntax
+            }
+        }
+        var (found, pagesLeft) = ([[UInt8]](), Self.maxPagesPerScan)
+        readKeys(matching: pattern, from: cursor, pageBytes: 64 * count) { page, readOn in
+            found += page.keys
+            pagesLeft -= 1
+            if page.cursor != 0, found.count < count, pagesLeft > 0 { return readOn() }
+            filter(found, byType: type) {
+                client.reply.array(2)
+                client.reply.bulk(String(page.cursor))
+                reply(with: $0)
+            }
+        }
+    }
+
+    func keys(matching pattern: Bytes) throws(ErrorReply) {
+        var found: Set<[UInt8]> = []
+        readKeys(matching: try Self.glob(pattern)) { page, readOn in
+            found.formUnion(page.keys)
+            client.collectedBytes += page.keys.reduce(0) { $0 + 64 + $1.count }
+            page.cursor == 0 ? reply(with: Array(found)) : readOn()
+        }
+    }
+
+    func count() {
+        var total = 0
+        readKeys { page, readOn in
+            total += page.keys.count
+            page.cursor == 0 ? client.reply.integer(total) : readOn()
+        }
+    }
+
+    private static func glob(_ pattern: Bytes) throws(ErrorReply) -> Glob {
+        guard let glob = Glob(pattern) else { throw ErrorReply(Glob.tooLong) }
+        return glob
+    }
+
+    private func filter(_ keys: [[UInt8]], byType type: String?, then next: @escaping ([[UInt8]]) -> Void) {
+        guard let type else { return next(keys) }
+        var matching: [[UInt8]] = []
+        database.forEach(keys) { key, done in
+            database.run(Command("type", [key])) {
+                if case .status(let name) = $0.next(), name.text == type { matching.append(key) }
+                done()
+            }
+        } then: {
+            next(matching)
+        }
+    }
+
+    private func reply(with keys: [[UInt8]]) {
+        client.reply.array(keys.count)
+        keys.forEach(client.reply.bulk)
+    }
+
+    // MARK: Deleting
+
+    func flush(_ arguments: Arguments, all: Bool) throws(ErrorReply) {
+        try Self.checkMode(arguments.dropFirst())
+        flush(all ? 0..<RedisPartition.databaseCount : client.database..<client.database + 1)
+    }
+
+    private func flush(_ numbers: Range<Int>) {
+        guard let number = numbers.first else { return client.reply.ok() }
+        database.select(number)
+        readKeys { page, readOn in
+            database.sum("del", over: page.keys) { _ in page.cursor == 0 ? flush(numbers.dropFirst()) : readOn() }
+        }
+    }
+
+    func flushScripts(_ arguments: Arguments) throws(ErrorReply) {
+        try Self.checkMode(arguments.dropFirst(2))
+        let prefix = RecordSpace.script.prefix(in: RedisPartition(whole: database.number))
+        readRecords(prefix, from: 0, pageBytes: Self.pageBytes) { page, readOn in
+            database.forEach(page.keys) { key, done in
+                database.send(DeleteRequest(key: key), writes: true) { _ in done() }
+            } then: {
+                client.port.scripts.removeAll()
+                page.cursor == 0 ? client.reply.ok() : readOn()
+            }
+        }
+    }
+
+    private static func checkMode(_ options: Slice<Arguments>) throws(ErrorReply) {
+        guard options.count <= 1, options.allSatisfy({ $0.spells("sync") || $0.spells("async") }) else { throw .syntax }
+    }
+
+    // MARK: Pages
+
+    /// Shows `visit` a page of Redis keys, and the next one whenever it calls `readOn`. The last page's cursor is 0.
+    private func readKeys(
+        matching pattern: Glob? = nil,
+        from cursor: UInt64 = 0,
+        pageBytes: Int = pageBytes,
+        _ visit: @escaping (Page, _ readOn: @escaping () -> Void) -> Void
+    ) {
+        database.learnLayout {
+            let whole = RedisPartition(whole: database.number)
+            let prefix: [UInt8] =
+                database.isSharded
+                ? whole.tag.dropLast() + [UInt8(ascii: ".")]
+                : RecordSpace.key.prefix(in: whole) + (pattern?.literalPrefix ?? [])
+            readRecords(prefix, from: cursor, pageBytes: pageBytes) { page, readOn in
+                let keys = page.keys.compactMap { record -> [UInt8]? in
+                    let rest = record.drop { $0 != UInt8(ascii: "}") }
+                    return rest.starts(with: "}:".utf8) ? Array(rest.dropFirst(2)) : nil
+                }
+                visit((keys.filter { $0.withUnsafeBytes { pattern?.matches($0) ?? true } }, page.cursor), readOn)
+            }
+        }
+    }
+
+    /// The same for the keys of records. A page token of 8 bytes asks the node for numeric cursors.
+    private func readRecords(
+        _ prefix: [UInt8],
+        from cursor: UInt64,
+        pageBytes: Int,
+        _ visit: @escaping (Page, _ readOn: @escaping () -> Void) -> Void
+    ) {
+        let token = withUnsafeBytes(of: cursor.littleEndian) { [UInt8]($0) }
+        database.send(ScanRequest(prefix: prefix, pageToken: token, keysOnly: true, maxPageBytes: pageBytes)) { page in
+            let next = page.nextPageToken.reversed().reduce(0) { $0 << 8 | UInt64($1) }
+            visit((page.items.map(\.key), next)) { readRecords(prefix, from: next, pageBytes: pageBytes, visit) }
+        }
+    }
+}

@@ -1,0 +1,45 @@
+internal import KVCore
+internal import KVEventLoop
+internal import Synchronization
+
+/// Which databases this node knows to be sharded. A database never stops being sharded.
+final class DatabaseLayouts: Sendable {
+    private let sharded = Atomic<UInt32>(0)
+
+    func isSharded(_ database: Int) -> Bool { sharded.load(ordering: .relaxed) >> database & 1 == 1 }
+    func markSharded(_ database: Int) { sharded.bitwiseOr(1 << database, ordering: .relaxed) }
+}
+
+/// The scripts that were recently stored in sharded databases, or read from them. It is emptied when it is full, and
+/// periodically, so that it follows a SCRIPT FLUSH at another node.
+final class ScriptCache: Sendable {
+    struct Key: Hashable {
+        let database: Int
+        let sha: [UInt8]
+    }
+
+    private struct Contents {
+        var sources: [Key: [UInt8]] = [:]
+        var bytes = 0
+        var expiresAt = SteadyClock().now + 10_000
+    }
+
+    private static let maxBytes = 4 << 20
+    private let contents = Mutex(Contents())
+
+    func source(of key: Key) -> [UInt8]? {
+        contents.withLock { SteadyClock().now < $0.expiresAt ? $0.sources[key] : nil }
+    }
+
+    func insert(_ source: [UInt8], for key: Key) {
+        let bytes = source.count + 256
+        guard bytes <= Self.maxBytes else { return }
+        contents.withLock {
+            if $0.bytes + bytes > Self.maxBytes || SteadyClock().now >= $0.expiresAt { $0 = Contents() }
+            $0.sources[key] = source
+            $0.bytes += bytes
+        }
+    }
+
+    func removeAll() { contents.withLock { $0 = Contents() } }
+}

@@ -1,0 +1,130 @@
+internal import KVCore
+internal import KVEventLoop
+internal import KVRedis
+internal import KVSharding
+internal import KVWire
+
+/// The channels of one connection. A message is a short-lived record, so each channel is a Watch of a prefix.
+final class Subscriptions {
+    private struct Channel {
+        let name: [UInt8]
+        var watch: WatchRequest
+        /// The key of the last message. The keys of a channel's messages ascend.
+        var lastKey: [UInt8] = []
+        var answeredAt = SteadyClock().now
+    }
+
+    /// Sentinel's channel, whose messages come from the port itself.
+    private static let switchMaster = Array("+switch-master".utf8)
+    /// The lifetime of a message.
+    private static let maxLagMilliseconds: UInt64 = 10_000
+    private static let gap = ErrorReply("ERR this subscriber has fallen behind, and may have missed messages")
+
+    private let client: Client
+    /// The id of each channel's current call.
+    @exclusivity(unchecked) private var calls: [[UInt8]: UInt32] = [:]
+    /// The masters as last announced; nil without a subscription to `switchMaster`.
+    @exclusivity(unchecked) private var masters: [NodeAddress?]?
+
+    init(_ client: Client) { self.client = client }
+
+    var isEmpty: Bool { calls.isEmpty && !followsPrimaries }
+    var followsPrimaries: Bool { masters != nil }
+    private var names: [[UInt8]] { calls.keys + (followsPrimaries ? [Self.switchMaster] : []) }
+
+    /// Confirms each channel when its Watch has begun, so the client gets all that is published after that.
+    func subscribe(to names: ArraySlice<[UInt8]>, _ database: Database) {
+        var names = names
+        while let name = names.popFirst() {
+            if name == Self.switchMaster {
+                masters = masters ?? client.port.discovery.masters
+            } else if calls[name] == nil {
+                return begin(name, in: database) { self.subscribe(to: names, database) }
+            }
+            confirm("subscribe", name)
+        }
+    }
+
+    func unsubscribe(from named: [[UInt8]]) {
+        if named.isEmpty, isEmpty { confirm("unsubscribe", nil) }
+        for name in named.isEmpty ? names : named {
+            remove(name)
+            confirm("unsubscribe", name)
+        }
+    }
+
+    func removeAll() { names.forEach(remove) }
+
+    func announceNewPrimaries() {
+        guard let previous = masters, client.isKnown else { return }
+        let current = client.port.discovery.masters
+        masters = current
+        for database in current.indices {
+            guard let old = previous[database], let new = current[database], old != new else { continue }
+            for name in client.port.discovery.masterNames(of: database) {
+                push(Array("\(name) \(old.host) \(old.port) \(new.host) \(new.port)".utf8), to: Self.switchMaster)
+            }
+        }
+    }
+
+    private func remove(_ name: [UInt8]) {
+        if name == Self.switchMaster { masters = nil }
+        if let id = calls.removeValue(forKey: name) { client.calls.cancel(id) }
+    }
+
+    private func begin(_ name: [UInt8], in database: Database, then next: @escaping () -> Void) {
+        database.learnLayout { [self] in
+            let space = RecordSpace.message.prefix(in: database.partition(slot: name.hashSlot))
+            let watch = WatchRequest(key: space + RecordSpace.messagePrefix(ofChannel: name), isPrefix: true)
+            database.send(watch) { [self] answer in
+                confirm("subscribe", name, isNew: true)
+                deliver(answer, of: Channel(name: name, watch: watch))
+                next()
+            }
+        }
+    }
+
+    private func poll(_ channel: Channel, isDelayed: Bool = false) {
+        calls[channel.name] = client.calls.send(channel.watch, for: .subscription, isDelayed: isDelayed) { [self] in
+            guard SteadyClock().now < channel.answeredAt + Self.maxLagMilliseconds else { return end(Self.gap) }
+            switch $0 {
+            case .success(let answer): deliver(answer, of: channel)
+            case .failure(let error):
+                let reply = ErrorReply(error, mayHaveWritten: false)
+                reply.isOutage ? poll(channel, isDelayed: true) : end(reply)
+            }
+        }
+    }
+
+    private func deliver(_ answer: WatchResponse, of channel: Channel) {
+        if answer.beginAgain { return end(Self.gap) }
+        var channel = channel
+        for change in answer.changes.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+            let isNew = channel.lastKey.lexicographicallyPrecedes(change.key)
+            if change.deleted, !isNew || channel.lastKey.isEmpty { continue }
+            // Either a message has expired unseen, or the order is lost.
+            if change.deleted || !isNew { return end(Self.gap) }
+            push(change.value, to: channel.name)
+            channel.lastKey = change.key
+        }
+        (channel.watch.cursor, channel.answeredAt) = (answer.cursor, SteadyClock().now)
+        poll(channel)
+    }
+
+    /// In RESP3 the client would take the error for the reply to a command that is under way.
+    private func end(_ error: ErrorReply) { client.close(with: client.resp3 ? nil : error) }
+
+    private func push(_ message: [UInt8], to name: [UInt8]) {
+        client.reply.push(3)
+        client.reply.bulk("message")
+        client.reply.bulk(name)
+        client.reply.bulk(message)
+    }
+
+    private func confirm(_ kind: String, _ name: [UInt8]?, isNew: Bool = false) {
+        client.reply.push(3)
+        client.reply.bulk(kind)
+        if let name { client.reply.bulk(name) } else { client.reply.null() }
+        client.reply.integer(calls.count + (followsPrimaries ? 1 : 0) + (isNew ? 1 : 0))
+    }
+}

@@ -1,0 +1,136 @@
+internal import KVCore
+internal import KVRedis
+internal import KVWire
+
+/// MULTI and WATCH of one connection. The node keeps nothing: EXEC sends the commands and the versions of the watched
+/// keys as one atomic Run.
+final class Transaction {
+    private struct Queue {
+        var database: Int
+        var commands: [Command] = []
+        var localCount = 0
+        var hasRejectedCommand = false
+    }
+
+    private struct Watches {
+        var database: Int?
+        var versions: [[UInt8]: Version] = [:]
+        /// How many WATCH commands have not succeeded. A pipelined EXEC must not run without their protection.
+        var unconfirmedCount = 0
+    }
+
+    /// Bounds the replies that the port itself produces for one EXEC.
+    private static let maxLocalCommands = 128
+    private static let twoDatabases = ErrorReply(
+        "ERR a transaction and its watched keys must be in one database: send SELECT before WATCH and MULTI"
+    )
+
+    private let client: Client
+    private let limit: RequestLimit
+    private var queue = Queue(database: 0)
+    private var watches = Watches()
+    @exclusivity(unchecked) private(set) var isOpen = false
+    @exclusivity(unchecked) private(set) var heldBytes = 0
+
+    init(_ client: Client, limit: RequestLimit) {
+        self.client = client
+        self.limit = limit
+    }
+
+    func reset() { (isOpen, queue, watches, heldBytes) = (false, Queue(database: 0), Watches(), 0) }
+
+    private func charge(_ command: Command) throws(ErrorReply) {
+        guard heldBytes + command.heldBytes <= limit.bytes else {
+            throw ErrorReply("ERR the transaction takes more than \(limit.bytes) bytes: split it")
+        }
+        heldBytes += command.heldBytes
+    }
+
+    // MARK: WATCH
+
+    func watch(_ arguments: Arguments) throws(ErrorReply) {
+        if isOpen { throw ErrorReply("ERR WATCH inside MULTI is not allowed") }
+        watches.unconfirmedCount += 1
+        guard watches.database ?? client.database == client.database else { throw Self.twoDatabases }
+        let command = Command("watch", arguments.dropFirst().map(Array.init))
+        try charge(command)
+        try Database(client).run(command) { [self] reader in
+            _ = reader.next()
+            for key in command.words.dropFirst() {
+                guard case .integer(let bits) = reader.next(), watches.versions[key] == nil else { continue }
+                watches.versions[key] = Version(rawValue: UInt64(truncatingIfNeeded: bits))
+            }
+            watches.database = client.database
+            watches.unconfirmedCount -= 1
+            client.reply.ok()
+        }
+    }
+
+    func unwatch() {
+        reset()
+        client.reply.ok()
+    }
+
+    // MARK: MULTI
+
+    func begin() throws(ErrorReply) {
+        if isOpen { throw ErrorReply("ERR MULTI calls can not be nested") }
+        (isOpen, queue) = (true, Queue(database: client.database))
+        client.reply.ok()
+    }
+
+    func enqueue(_ info: CommandInfo, _ arguments: Arguments) throws(ErrorReply) {
+        guard info.isAllowedInMulti else { throw ErrorReply("ERR Command not allowed inside a transaction") }
+        if info.session == .select, let database = try? ConnectionCommands.database(arguments[1]) {
+            guard database == queue.database || queue.commands.count == queue.localCount else {
+                throw Self.twoDatabases
+            }
+            queue.database = database
+        }
+        if !info.isInterpreted { queue.localCount += 1 }
+        guard queue.localCount <= Self.maxLocalCommands else {
+            throw ErrorReply("ERR a transaction may have \(Self.maxLocalCommands) commands about the connection")
+        }
+        let command = Command(info, arguments)
+        try charge(command)
+        queue.commands.append(command)
+        client.reply.status("QUEUED")
+    }
+
+    func noteRejectedCommand() { queue.hasRejectedCommand = true }
+
+    func discard() throws(ErrorReply) {
+        guard isOpen else { throw ErrorReply("ERR DISCARD without MULTI") }
+        unwatch()
+    }
+
+    /// - Parameter execute: replies at once to a command that is not part of the Run.
+    func commit(executingLocally execute: @escaping (CommandInfo, Arguments) -> Void) throws(ErrorReply) {
+        guard isOpen else { throw ErrorReply("ERR EXEC without MULTI") }
+        let (queue, watches) = (queue, watches)
+        client.collectedBytes = heldBytes
+        reset()
+        if queue.hasRejectedCommand { throw ErrorReply("EXECABORT Transaction discarded because of previous errors.") }
+        guard watches.database ?? queue.database == queue.database else { throw Self.twoDatabases }
+        let database = try Database(client, number: queue.database)
+        guard watches.unconfirmedCount == 0 else { return client.reply.nullArray() }
+
+        let remote = queue.commands.filter(\.info.isInterpreted)
+        let options = RunRequest(watched: watches.versions.map { .init(key: $0, version: $1) })
+        database.run(remote.isEmpty ? [Command("ping")] : remote, options: options) { [client] response in
+            if response.isConditionFailed { return client.reply.nullArray() }
+            client.reply.array(queue.commands.count)
+            response.value.withUnsafeBytes { replies in
+                if queue.localCount == 0, !remote.isEmpty { return client.replies.append(replies) }
+                var reader = ReplyReader(replies)
+                for command in queue.commands {
+                    if command.info.isInterpreted {
+                        client.replies.append(reader.skip() ?? Bytes(literal: "-ERR the reply is malformed\r\n"))
+                    } else {
+                        command.withArguments { execute(command.info, $0) }
+                    }
+                }
+            }
+        }
+    }
+}
